@@ -8,6 +8,8 @@ import (
 	"reflect"
 	"strings"
 	"testing"
+
+	"github.com/isonomia-mesh/isonomia/internal/testkit"
 )
 
 // TestCBORKeysAreUnique: the encoder silently drops all fields of a struct that share a key.
@@ -20,9 +22,7 @@ func TestCBORKeysAreUnique(t *testing.T) {
 	positions := token.NewFileSet()
 	for _, name := range files {
 		file, err := parser.ParseFile(positions, name, nil, parser.SkipObjectResolution)
-		if err != nil {
-			t.Fatal(err)
-		}
+		testkit.Check(t, err)
 		for node := range ast.Preorder(file) {
 			fields, ok := node.(*ast.FieldList)
 			if !ok {

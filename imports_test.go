@@ -7,6 +7,8 @@ import (
 	"slices"
 	"strings"
 	"testing"
+
+	"github.com/isonomia-mesh/isonomia/internal/testkit"
 )
 
 // A set of packages is written as paths with spaces between them. "a/..." is a and all below it.
@@ -145,9 +147,7 @@ func TestImports(t *testing.T) {
 		for _, name := range p.GoFiles {
 			file := path.Join(dir, name)
 			parsed, err := parser.ParseFile(token.NewFileSet(), file, nil, parser.ImportsOnly)
-			if err != nil {
-				t.Fatal(err)
-			}
+			testkit.Check(t, err)
 			for _, spec := range parsed.Imports {
 				imported := strings.Trim(spec.Path.Value, `"`)
 				if why := whyNotImported(file, imported); why != "" {

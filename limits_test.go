@@ -12,6 +12,8 @@ import (
 	"strconv"
 	"strings"
 	"testing"
+
+	"github.com/isonomia-mesh/isonomia/internal/testkit"
 )
 
 // TestHCLHasOneEntrance: only the packages that enforce the limits call HCL's parsers and its evaluator.
@@ -30,9 +32,7 @@ func TestHCLHasOneEntrance(t *testing.T) {
 		}
 		for _, file := range p.GoFiles {
 			f, err := parser.ParseFile(token.NewFileSet(), filepath.Join(p.Dir, file), nil, 0)
-			if err != nil {
-				t.Fatal(err)
-			}
+			testkit.Check(t, err)
 			name := path.Join(strings.TrimPrefix(p.ImportPath, module), file)
 			for _, use := range usesOf(f, hcl) {
 				for i, rule := range rules {
@@ -84,9 +84,7 @@ func usesOf(f *ast.File, library string) (uses []string) {
 func TestLimitsAreDocumented(t *testing.T) {
 	t.Parallel()
 	page, err := os.ReadFile("docs/appendix/LIMITS.md")
-	if err != nil {
-		t.Fatal(err)
-	}
+	testkit.Check(t, err)
 	shifts := map[string]int{"KiB": 10, "MiB": 20, "GiB": 30, "TiB": 40, "PiB": 50}
 	rows := regexp.MustCompile(`(?m)^\| ([^*].*) \| (.*) \| (.*) \|$`).FindAllStringSubmatch(string(page), -1)
 	if len(rows) < 2 {

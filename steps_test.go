@@ -10,6 +10,8 @@ import (
 	"slices"
 	"strings"
 	"testing"
+
+	"github.com/isonomia-mesh/isonomia/internal/testkit"
 )
 
 var (
@@ -57,9 +59,7 @@ func TestNoDestructiveStepFollowsAFailedOne(t *testing.T) {
 		}
 		for _, name := range p.GoFiles {
 			file, err := parser.ParseFile(fset, filepath.Join(p.Dir, name), nil, parser.SkipObjectResolution)
-			if err != nil {
-				t.Fatal(err)
-			}
+			testkit.Check(t, err)
 			for node := range ast.Preorder(file) {
 				if step := unguardedStep(node); step != "" {
 					t.Errorf("%s: %s runs even if the step before it fails: write if err != nil", fset.Position(node.Pos()), step)

@@ -6,24 +6,20 @@ import (
 	"os"
 	"os/exec"
 	"testing"
+
+	"github.com/isonomia-mesh/isonomia/internal/testkit"
 )
 
 func TestEndedChildTakesNoPort(t *testing.T) {
 	l, err := net.ListenTCP("tcp", &net.TCPAddr{IP: net.IPv4(127, 0, 0, 1)})
-	if err != nil {
-		t.Fatal(err)
-	}
+	testkit.Check(t, err)
 	defer l.Close()
 	socket, err := l.File()
-	if err != nil {
-		t.Fatal(err)
-	}
+	testkit.Check(t, err)
 	defer socket.Close()
 	child := exec.CommandContext(t.Context(), "sleep", "600")
 	child.ExtraFiles = []*os.File{socket}
-	if err := child.Start(); err != nil {
-		t.Fatal(err)
-	}
+	testkit.Check(t, child.Start())
 	check := func(meanwhile func()) error {
 		return CheckPort(t.Context(), "sql", "127.0.0.1", l.Addr().(*net.TCPAddr).Port, func(pid int) bool {
 			meanwhile()

@@ -18,7 +18,7 @@ import (
 
 // access returns the console functions that package people needs.
 func (c *console) access() people.Console {
-	return people.Console{Client: c.client, Getenv: c.getenv, Now: c.now, Duration: duration, Nothing: c.nothing, Context: c.namedContext, Note: c.note,
+	return people.Console{Client: c.client, Getenv: c.getenv, Now: c.now, Duration: duration, Nothing: c.emptyListMessage, Context: c.requestedContext, Note: c.note,
 		Exact: func(n int) cobra.PositionalArgs { return []cobra.PositionalArgs{noArguments, exactlyOne}[n] }, None: subcommandOnly, TokenIDs: completeTokens(c),
 		Token: func(file string) (string, error) { return readToken("", file, c.getenv) },
 		Answer: func(v any, say func() string) error {
@@ -33,11 +33,11 @@ func (c *console) access() people.Console {
 
 // forSecrets returns the console functions that package secrets needs.
 func (c *console) forSecrets() secrets.Console {
-	return secrets.Console{Console: c.access(), Flag: systemFlag, Names: completeSecrets(c), Warn: c.warn, Hinted: c.hinted, Consent: c.askOrWarn, Value: func(_ context.Context, question string) (io.Reader, error) {
+	return secrets.Console{Console: c.access(), Flag: systemFlag, Names: completeSecrets(c), Warn: c.warn, Hinted: c.adaptHint, Consent: c.askOrWarn, Value: func(_ context.Context, question string) (io.Reader, error) {
 		if !c.canAsk || !term.IsTerminal(int(os.Stdin.Fd())) {
 			return c.in, nil
 		}
-		fmt.Fprint(c.err, c.targeted(question))
+		fmt.Fprint(c.err, c.prefixWithTarget(question))
 		typed, err := term.ReadPassword(int(os.Stdin.Fd()))
 		fmt.Fprintln(c.err)
 		return bytes.NewReader(typed), err

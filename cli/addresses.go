@@ -77,7 +77,7 @@ func (c *console) printAddresses(all []api.Address, err error) error {
 	case c.json:
 		return printList(c, all)
 	case len(all) == 0:
-		_, err = fmt.Fprint(c.out, c.nothing("No floating or public addresses are configured. To add one: isonomia addresses add --help\n"))
+		_, err = fmt.Fprint(c.out, c.emptyListMessage("No floating or public addresses are configured. To add one: isonomia addresses add --help\n"))
 		return err
 	}
 	var rows [][]string
@@ -117,7 +117,7 @@ func newAdoptCommand(c *console) *cobra.Command {
 			if len(done.Replaced) > 0 {
 				text = oneLine(fmt.Sprintf("The DNS records of %s pointed to %s. They will point to the cluster as soon as a node can serve the host.", done.Host, strings.Join(done.Replaced, ", "))) + "\n"
 			}
-			return c.printEither(done, text)
+			return c.printJSONOrText(done, text)
 		}),
 	}
 	cmd.Flags().BoolVarP(&req.Confirmed, "yes", "y", false, "continue even if the host loses its last public IPv4 or IPv6 address")
@@ -125,8 +125,8 @@ func newAdoptCommand(c *console) *cobra.Command {
 	return cmd
 }
 
-// renderWays returns a line for each floating address of an ingress, and for each host whose records the cluster keeps.
-func renderWays(in api.Ingress) string {
+// renderFloatingAndDNS returns one line for each floating address of an ingress, and one for each host whose DNS records the cluster manages.
+func renderFloatingAndDNS(in api.Ingress) string {
 	var b strings.Builder
 	for _, a := range in.Floating {
 		fmt.Fprintf(&b, "  The floating address %s is on %s.\n", oneLine(a.Address), oneLine(cmp.Or(a.Node, "no node")))

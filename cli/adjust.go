@@ -75,7 +75,7 @@ func (op *operation) chooseAllServices(cmd *cobra.Command) (nothing bool, err er
 	case op.kind == startKind:
 		return true, &api.Error{Code: api.CodeNotFound, Message: "nothing is deployed as system " + op.req.System, Hint: "to deploy the project: isonomia up"}
 	}
-	return true, op.nothingRuns(status)
+	return true, op.reportNothingRuns(status)
 }
 
 func newRestartCommand(c *console) *cobra.Command {

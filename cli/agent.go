@@ -126,7 +126,7 @@ func runAgentCommand(cmd *cobra.Command, c *console, f *agentFlags) error {
 		return err
 	}
 	if f.printUnit || f.prepare {
-		return f.runForUnit(c, cmd.Flags())
+		return f.prepareOrPrintUnit(c, cmd.Flags())
 	}
 	cfg, err := f.nodeConfig(cmd.Flags().Changed)
 	if err != nil {

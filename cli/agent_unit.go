@@ -19,17 +19,17 @@ import (
 	"github.com/isonomia-mesh/isonomia/node/api"
 )
 
-// systemConfig is the configuration that the unit of a package reads.
-const systemConfig = "/etc/isonomia/agent.hcl"
+// systemConfigFile is the agent's configuration file, which the systemd unit of an installed package reads.
+const systemConfigFile = "/etc/isonomia/agent.hcl"
 
-// onceFlags count for one start. node.Prepare keeps them; a unit never does.
-var onceFlags = []string{"bootstrap", "cert-life", "token", "token-file", "rejoin"}
+// firstStartFlags are agent flags that apply to a single start. node.Prepare stores them, and they are never written into a systemd unit.
+var firstStartFlags = []string{"bootstrap", "cert-life", "token", "token-file", "rejoin"}
 
-// runForUnit does --prepare and --print-unit.
-func (f *agentFlags) runForUnit(c *console, flags *pflag.FlagSet) error {
-	if _, err := os.Stat(systemConfig); err == nil && f.config == "" && !flags.Changed("data") {
+// prepareOrPrintUnit implements the agent's --prepare and --print-unit flags, which set up a later start by systemd.
+func (f *agentFlags) prepareOrPrintUnit(c *console, flags *pflag.FlagSet) error {
+	if _, err := os.Stat(systemConfigFile); err == nil && f.config == "" && !flags.Changed("data") {
 		if os.Geteuid() == 0 {
-			f.config = systemConfig
+			f.config = systemConfigFile
 		} else if f.prepare {
 			return usagef("use sudo, or specify a data directory of your own with --data", "--prepare needs root, because the agent of this machine runs as root")
 		}
@@ -38,7 +38,7 @@ func (f *agentFlags) runForUnit(c *console, flags *pflag.FlagSet) error {
 	if err != nil {
 		return err
 	}
-	if !filepath.IsAbs(cfg.HTTPS.CertFile) || !filepath.IsAbs(cfg.HTTPS.KeyFile) { // a unit has another working directory
+	if !filepath.IsAbs(cfg.HTTPS.CertFile) || !filepath.IsAbs(cfg.HTTPS.KeyFile) { // make them absolute below, because systemd starts the agent in another directory
 		f.httpsCert, f.httpsKey = cfg.HTTPS.CertFile, cfg.HTTPS.KeyFile
 	}
 	for _, path := range []*string{&cfg.Dir, &f.config, &f.httpsCert, &f.httpsKey} {
@@ -57,7 +57,7 @@ func (f *agentFlags) runForUnit(c *console, flags *pflag.FlagSet) error {
 	}
 	for _, arg := range f.unitArguments(flags) {
 		if name, _, _ := strings.Cut(arg, "="); name != "--config" && name != "--join" && flags.Changed(name[2:]) {
-			return usagef("write the setting into "+cmp.Or(f.config, systemConfig)+", or use --print-unit", "--prepare does not keep %s for the agent's next start", name)
+			return usagef("write the setting into "+cmp.Or(f.config, systemConfigFile)+", or use --print-unit", "--prepare does not keep %s for the agent's next start", name)
 		}
 	}
 	does, err := node.Prepare(cfg)
@@ -67,7 +67,7 @@ func (f *agentFlags) runForUnit(c *console, flags *pflag.FlagSet) error {
 	return err
 }
 
-// printUnit prints the unit even if it cannot start yet, since it may be meant for another machine.
+// printUnit prints a systemd unit for the agent. It only warns if the agent could not start here, since the unit may be for another machine.
 func printUnit(c *console, cfg node.Config, args []string) error {
 	exe, err := os.Executable()
 	if err != nil {
@@ -95,14 +95,14 @@ func printUnit(c *console, cfg node.Config, args []string) error {
 	return err
 }
 
-// unitArguments returns the flags that an agent needs at every start. It omits --data, which the unit always has.
+// unitArguments returns the flags that a systemd unit must pass at every start of the agent, except --data, which the unit always has.
 func (f *agentFlags) unitArguments(flags *pflag.FlagSet) (args []string) {
-	omitted := append([]string{"data", "print-unit", "prepare", "json", "node"}, onceFlags...)
+	omitted := append([]string{"data", "print-unit", "prepare", "json", "node"}, firstStartFlags...)
 	flags.SortFlags = false
 	flags.VisitAll(func(flag *pflag.Flag) {
 		completed := flag.Value.Type() == "string" && flag.Value.String() != flag.DefValue
 		if (flag.Changed || completed) && !slices.Contains(omitted, flag.Name) {
-			for _, value := range f.valuesOf(flag) {
+			for _, value := range f.flagValues(flag) {
 				args = append(args, "--"+flag.Name+"="+value)
 			}
 		}
@@ -110,8 +110,8 @@ func (f *agentFlags) unitArguments(flags *pflag.FlagSet) (args []string) {
 	return args
 }
 
-// valuesOf returns the texts that set a flag to its present value. pflag reads lists as CSV.
-func (f *agentFlags) valuesOf(flag *pflag.Flag) (values []string) {
+// flagValues returns the arguments that would set a flag to its current value. They are CSV-quoted, because pflag parses lists as CSV.
+func (f *agentFlags) flagValues(flag *pflag.Flag) (values []string) {
 	if list, ok := flag.Value.(pflag.SliceValue); ok {
 		for _, value := range list.GetSlice() {
 			values = append(values, csvField(value))
@@ -125,7 +125,7 @@ func (f *agentFlags) valuesOf(flag *pflag.Flag) (values []string) {
 		pair := name + "=" + f.attributes[name]
 		if strings.Count(pair, "=") > 1 {
 			pair = csvField(pair)
-		} else if strings.Trim(pair, `"`) != pair { // pflag strips these quotes, unless it sees a list
+		} else if strings.Trim(pair, `"`) != pair { // pflag strips surrounding quotes unless the value is a list, so repeat the pair
 			pair = csvField(pair) + "," + csvField(pair)
 		}
 		values = append(values, pair)

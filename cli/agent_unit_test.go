@@ -9,6 +9,7 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"github.com/isonomia-mesh/isonomia/internal/testkit"
 	"github.com/isonomia-mesh/isonomia/mesh"
 	"github.com/isonomia-mesh/isonomia/node"
 )
@@ -67,9 +68,7 @@ func TestUnitHasAbsolutePaths(t *testing.T) {
 	dir := t.TempDir()
 	writeFiles(t, dir, map[string]string{"a.hcl": "https = \":1\"\nhttps_cert = \"c.pem\"\nhttps_key = \"k.pem\"\n"})
 	here, err := os.Getwd()
-	if err != nil {
-		t.Fatal(err)
-	}
+	testkit.Check(t, err)
 	relative, _ := filepath.Rel(here, dir)
 	got := invoke(t, nil, []string{"agent", "--print-unit", "--data", relative, "--config", relative + "/a.hcl"})
 	wantContains(t, got.out, "--data "+dir, "--config="+dir, "--https-cert="+here+"/c.pem", "--https-key="+here+"/k.pem")

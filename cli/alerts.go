@@ -12,7 +12,7 @@ import (
 	"github.com/isonomia-mesh/isonomia/node/api"
 )
 
-const noReceivers = "There are no receivers for alerts, so nobody is notified of problems. To add one, see isonomia alerts receiver add --help.\n"
+const noReceiversMessage = "There are no receivers for alerts, so nobody is notified of problems. To add one, see isonomia alerts receiver add --help.\n"
 
 func newAlertsCommand(c *console) *cobra.Command {
 	cmd := &cobra.Command{
@@ -25,14 +25,14 @@ func newAlertsCommand(c *console) *cobra.Command {
 		Example: "  isonomia alerts\n  isonomia alerts receiver add ops slack < url.txt\n  isonomia alerts test\n  isonomia alerts silence --on n3 --for 2h",
 		Args:    subcommandOnly,
 		RunE: c.withAlerts(func(_ *cobra.Command, _ *api.Client, all api.Alerts, _ []string) error {
-			return c.printEither(all, c.inContext(renderAlerts(all, c.now(), c.paint(), c.wrapWidth())))
+			return c.printJSONOrText(all, c.addContextFlag(renderAlerts(all, c.now(), c.paint(), c.wrapWidth())))
 		}),
 	}
 	cmd.AddCommand(newReceiverCommand(c), newAlertsTestCommand(c), newSilenceCommand(c), newAlertsTimingCommand(c))
 	return cmd
 }
 
-// withAlerts is withClient for a command that begins with the present alerts and settings.
+// withAlerts is like withClient, but first fetches the current alerts and alert settings, and passes them to run.
 func (c *console) withAlerts(run func(*cobra.Command, *api.Client, api.Alerts, []string) error) func(*cobra.Command, []string) error {
 	return c.withClient(func(cmd *cobra.Command, client *api.Client, args []string) error {
 		all, err := client.Alerts(cmd.Context())
@@ -45,8 +45,7 @@ func (c *console) withAlerts(run func(*cobra.Command, *api.Client, api.Alerts, [
 	})
 }
 
-// printEither prints v with --json, and otherwise text.
-func (c *console) printEither(v any, text string) error {
+func (c *console) printJSONOrText(v any, text string) error {
 	return c.access().Answer(v, func() string { return text })
 }
 
@@ -60,7 +59,7 @@ func renderAlerts(all api.Alerts, now time.Time, p painter, width int) string {
 		for _, i := range g.Members {
 			a, margin := all.Alerts[i], ""
 			if a.Cause != nil {
-				a.Cause, margin = nil, "    " // it stands above
+				a.Cause, margin = nil, "    " // the cause is printed above, so only indent this alert
 			}
 			text := fmt.Sprintf("%s  %s: %s%s", oneLine(a.ID), p.bold(oneLine(a.Code)), oneLine(alertStatus(a)),
 				renderProblems([]api.Problem{a.Problem}, "", now, p, max(0, width-len(margin))))
@@ -129,21 +128,21 @@ func printAlertTests(c *console, results []api.AlertTest) error {
 		}
 	}
 	if len(failures) == 0 {
-		return c.printEither(results, text)
+		return c.printJSONOrText(results, text)
 	}
 	fmt.Fprint(c.talk(), text)
 	return &api.Error{Code: api.CodeFailed, Message: oneLine(strings.Join(failures, "; "))}
 }
 
-// alertTime is one field of api.AlertTiming.
-type alertTime struct {
+// alertTimingSetting is one field of api.AlertTiming, with its name and description for the command line.
+type alertTimingSetting struct {
 	name    string
 	value   *time.Duration
 	meaning string
 }
 
-func alertTimes(t *api.AlertTiming) []alertTime {
-	return []alertTime{
+func alertTimingSettings(t *api.AlertTiming) []alertTimingSetting {
+	return []alertTimingSetting{
 		{"check", &t.Check, "interval between checks for problems"},
 		{"delay", &t.Delay, "how long a problem must last before its alert fires"},
 		{"group", &t.Group, "how long a message waits so that more alerts can join it"},
@@ -162,10 +161,10 @@ func newAlertsTimingCommand(c *console) *cobra.Command {
 		Args:              cobra.ArbitraryArgs,
 		ValidArgsFunction: cobra.NoFileCompletions,
 		RunE: c.withAlerts(func(cmd *cobra.Command, client *api.Client, all api.Alerts, args []string) (err error) {
-			times := alertTimes(&all.Timing)
+			times := alertTimingSettings(&all.Timing)
 			for _, arg := range args {
 				name, value, _ := strings.Cut(arg, "=")
-				i := slices.IndexFunc(times, func(t alertTime) bool { return t.name == name })
+				i := slices.IndexFunc(times, func(t alertTimingSetting) bool { return t.name == name })
 				if i < 0 {
 					return usagef("isonomia alerts timing lists the names.", "there is no timing setting named %q", name)
 				}
@@ -182,7 +181,7 @@ func newAlertsTimingCommand(c *console) *cobra.Command {
 			for _, t := range times {
 				rows = append(rows, []string{t.name, t.value.String(), t.meaning})
 			}
-			return c.printEither(all.Timing, plainTable(c.paint(), c.wrapWidth(), []string{"NAME", "TIME", "MEANING"}, rows))
+			return c.printJSONOrText(all.Timing, plainTable(c.paint(), c.wrapWidth(), []string{"NAME", "TIME", "MEANING"}, rows))
 		}),
 	}
 }

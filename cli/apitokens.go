@@ -46,7 +46,7 @@ func newAPITokenCreateCommand(c *console) *cobra.Command {
 			if err != nil {
 				return err
 			}
-			return c.printEither(made, made.Token+"\n")
+			return c.printJSONOrText(made, made.Token+"\n")
 		}),
 	}
 	cmd.Flags().StringVar(&req.Role, "role", state.RoleReader, "`ROLE`: metrics, reader, deployer or admin")
@@ -67,7 +67,7 @@ func newAPITokenListCommand(c *console) *cobra.Command {
 				return err
 			}
 			if len(tokens) == 0 {
-				return c.printEither(tokens, c.nothing("There are no API tokens.\n"))
+				return c.printJSONOrText(tokens, c.emptyListMessage("There are no API tokens.\n"))
 			}
 			var rows [][]string
 			for _, t := range tokens {
@@ -77,7 +77,7 @@ func newAPITokenListCommand(c *console) *cobra.Command {
 				}
 				rows = append(rows, []string{t.Name, t.Role, cmp.Or(strings.Join(t.Systems, ", "), "all systems"), expires, t.By})
 			}
-			return c.printEither(tokens, plainTable(c.paint(), c.wrapWidth(), []string{"NAME", "ROLE", "SYSTEMS", "EXPIRES", "CREATED BY"}, rows))
+			return c.printJSONOrText(tokens, plainTable(c.paint(), c.wrapWidth(), []string{"NAME", "ROLE", "SYSTEMS", "EXPIRES", "CREATED BY"}, rows))
 		}),
 	}
 }
@@ -97,7 +97,7 @@ func newAPITokenRevokeCommand(c *console) *cobra.Command {
 			if err := client.RevokeAPIToken(cmd.Context(), args[0]); err != nil {
 				return err
 			}
-			return c.printEither(map[string]string{"name": args[0]}, fmt.Sprintf("The API token %s is revoked.\n", args[0]))
+			return c.printJSONOrText(map[string]string{"name": args[0]}, fmt.Sprintf("The API token %s is revoked.\n", args[0]))
 		}),
 	}
 }

@@ -80,15 +80,15 @@ func runBackupTask(ctx context.Context, c *console, client *api.Client, task api
 	case err != nil:
 		return err
 	}
-	return sayBackupReport(c, report)
+	return printBackupReport(c, report)
 }
 
-func sayBackupReport(c *console, report api.BackupReport) (err error) {
+func printBackupReport(c *console, report api.BackupReport) (err error) {
 	if c.json {
 		err = c.printJSON(report)
 	} else {
-		sayOutcomes(c, "", report.Snapshots)
-		sayOutcomes(c, "remote ", report.Remotes)
+		printBackupOutcomes(c, "", report.Snapshots)
+		printBackupOutcomes(c, "remote ", report.Remotes)
 	}
 	if err == nil && !report.OK {
 		return exitStatus(exitFailed)
@@ -97,7 +97,7 @@ func sayBackupReport(c *console, report api.BackupReport) (err error) {
 }
 
 func describeUploads(ctx context.Context, client *api.Client) string {
-	all, _ := client.BackupProgress(ctx) // there may be an election
+	all, _ := client.BackupProgress(ctx) // ignore errors, which are expected during a leader election
 	var parts []string
 	for _, p := range all {
 		parts = append(parts, fmt.Sprintf("remote %s: %s of %s read, %s sent", p.Remote, byteSize(p.Done), byteSize(p.Total), byteSize(p.Uploaded)))
@@ -105,7 +105,7 @@ func describeUploads(ctx context.Context, client *api.Client) string {
 	return oneLine(strings.Join(parts, "; "))
 }
 
-func sayOutcomes(c *console, kind string, outcomes []api.BackupOutcome) {
+func printBackupOutcomes(c *console, kind string, outcomes []api.BackupOutcome) {
 	for _, o := range outcomes {
 		if o.Summary != "" {
 			c.sayf("%s", oneLine(kind+o.Name+": "+wording.Plain(o.Summary)))
@@ -149,8 +149,8 @@ func newBackupStatusCommand(c *console) *cobra.Command {
 	return cmd
 }
 
-// backupProblems are the beginnings of the codes of problems that put a recovery at risk.
-var backupProblems = []string{"backup_", "remote_", "snapshot_", "drill_", "data_", "recovery_key_"}
+// backupProblemPrefixes match the codes of the problems that could prevent a recovery from backups.
+var backupProblemPrefixes = []string{"backup_", "remote_", "snapshot_", "drill_", "data_", "recovery_key_"}
 
 func showBackupProblems(ctx context.Context, c *console, client *api.Client, system string) error {
 	remotes, err := client.Remotes(ctx)
@@ -164,9 +164,9 @@ func showBackupProblems(ctx context.Context, c *console, client *api.Client, sys
 	all, err := client.Overview(ctx, false)
 	problems := slices.DeleteFunc(all.Problems, func(p api.Problem) bool {
 		return system != "" && p.System != "" && p.System != system ||
-			!slices.ContainsFunc(backupProblems, func(prefix string) bool { return strings.HasPrefix(p.Code, prefix) })
+			!slices.ContainsFunc(backupProblemPrefixes, func(prefix string) bool { return strings.HasPrefix(p.Code, prefix) })
 	})
-	fmt.Fprint(c.out, c.inContext(renderProblems(problems, system, c.now(), c.paint(), c.wrapWidth())))
+	fmt.Fprint(c.out, c.addContextFlag(renderProblems(problems, system, c.now(), c.paint(), c.wrapWidth())))
 	return err
 }
 
@@ -247,7 +247,7 @@ func newBackupListCommand(c *console) *cobra.Command {
 	return cmd
 }
 
-// listBackups returns the backups of the remotes that answer, and the error of the first that does not.
+// listBackups returns the backups on all reachable remotes, and the error of the first remote that fails.
 func listBackups(ctx context.Context, client *api.Client, only string) (all []api.Backup, failure error) {
 	if only != "" {
 		return client.Backups(ctx, only)

@@ -22,7 +22,7 @@ import (
 )
 
 func newBackupFetchCommand(c *console) *cobra.Command {
-	var from backupSource
+	var from backupSourceFlags
 	var key recoveryKey
 	var system, archive, part string
 	cmd := &cobra.Command{
@@ -54,9 +54,9 @@ func newBackupFetchCommand(c *console) *cobra.Command {
 				c.warn(text)
 			}
 			if len(args) == 0 {
-				return c.showContents(backup.Contents(), system)
+				return c.showBackupContents(backup.Contents(), system)
 			}
-			return c.fetchService(cmd.Context(), backup, system, args, archive, part)
+			return c.fetchServiceBackup(cmd.Context(), backup, system, args, archive, part)
 		},
 	}
 	from.register(cmd.Flags())
@@ -67,7 +67,7 @@ func newBackupFetchCommand(c *console) *cobra.Command {
 	return cmd
 }
 
-func (c *console) showContents(all api.BackupContents, system string) error {
+func (c *console) showBackupContents(all api.BackupContents, system string) error {
 	all.Snapshots = slices.DeleteFunc(all.Snapshots, func(s api.BackedUpSnapshot) bool { return system != "" && s.System != system })
 	if c.json {
 		return c.printJSON(all)
@@ -85,7 +85,7 @@ func (c *console) showContents(all api.BackupContents, system string) error {
 	return err
 }
 
-func (c *console) fetchService(ctx context.Context, backup *node.OfflineBackup, system string, args []string, archive, part string) error {
+func (c *console) fetchServiceBackup(ctx context.Context, backup *node.OfflineBackup, system string, args []string, archive, part string) error {
 	service, generation, err := parseGeneration(args[0])
 	if err != nil {
 		return err
@@ -103,15 +103,15 @@ func (c *console) fetchService(ctx context.Context, backup *node.OfflineBackup, 
 	if err != nil {
 		return err
 	}
-	beside := filepath.Dir(path) // /tmp may be too small
-	if isStream(path) {
+	beside := filepath.Dir(path) // download next to the result, because /tmp may be too small
+	if isSpecialFile(path) {
 		beside = "."
 	}
 	scratch, err := os.MkdirTemp(beside, ".fetch-*")
 	if err != nil {
 		return err
 	}
-	meter, what := c.downloads(), fmt.Sprintf("snapshot %d of %s/%s", snap.Generation, snap.System, snap.Service)
+	meter, what := c.newDownloadProgress(), fmt.Sprintf("snapshot %d of %s/%s", snap.Generation, snap.System, snap.Service)
 	export := func(w io.Writer) error {
 		return backup.ExportPart(ctx, snap, part, scratch, w, func(done, total int64) { meter.set(what, done, total) })
 	}

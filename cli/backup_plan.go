@@ -12,19 +12,20 @@ import (
 	"github.com/isonomia-mesh/isonomia/node/api"
 )
 
-// remoteConsent has the flags of the commands that can give up what a remote holds.
-type remoteConsent struct{ yes, dryRun bool }
+// remoteConfirmFlags holds --yes and --dry-run for commands that can discard data on a backup remote.
+type remoteConfirmFlags struct{ yes, dryRun bool }
 
-func (f *remoteConsent) register(cmd *cobra.Command) {
+func (f *remoteConfirmFlags) register(cmd *cobra.Command) {
 	cmd.Flags().BoolVarP(&f.yes, "yes", "y", false, "do not ask for confirmation")
 	cmd.Flags().BoolVar(&f.dryRun, "dry-run", false, "only show which snapshots and backups would be lost")
 }
 
-func (f *remoteConsent) asks(c *console) bool { return !f.yes && c.canAsk && !c.json }
+func (f *remoteConfirmFlags) shouldPrompt(c *console) bool { return !f.yes && c.canAsk && !c.json }
 
-// agree shows a plan, and returns it if the person agrees. It returns nil if nobody is asked, or the cluster has no plans yet.
-func (f *remoteConsent) agree(ctx context.Context, c *console, client *api.Client, req api.RemotePlanRequest, question string) (*api.RemotePlan, error) {
-	if !f.asks(c) {
+// confirmPlan shows what a change to a backup remote would discard, and returns that plan once the user confirms. It returns nil if it does not
+// prompt, or if the cluster's release has no such plans.
+func (f *remoteConfirmFlags) confirmPlan(ctx context.Context, c *console, client *api.Client, req api.RemotePlanRequest, question string) (*api.RemotePlan, error) {
+	if !f.shouldPrompt(c) {
 		return nil, nil
 	}
 	p, err := client.PlanRemote(ctx, req)
@@ -43,7 +44,8 @@ func (f *remoteConsent) agree(ctx context.Context, c *console, client *api.Clien
 	return &p, c.confirm(ctx, question)
 }
 
-// lacksRemotePlans reports whether a node is of an earlier release. It also holds for an unknown remote, which the command itself refuses.
+// lacksRemotePlans reports whether err means that the node is too old to plan changes to backup remotes. An unknown remote gives the same error, but
+// the request that follows rejects it.
 func lacksRemotePlans(err error) bool { return err != nil && api.CodeOf(err) == api.CodeNotFound }
 
 func showRemotePlan(ctx context.Context, c *console, client *api.Client, req api.RemotePlanRequest) error {
@@ -54,11 +56,11 @@ func showRemotePlan(ctx context.Context, c *console, client *api.Client, req api
 	case c.json:
 		return c.printJSON(p)
 	}
-	sayRemotePlans(c, p)
+	printRemotePlans(c, p)
 	return nil
 }
 
-func sayRemotePlans(c *console, plans ...api.RemotePlan) {
+func printRemotePlans(c *console, plans ...api.RemotePlan) {
 	for _, p := range plans {
 		if p.IsHarmless() {
 			c.sayf("Remote %s: nothing would be given up; all snapshots and backups would stay available.", oneLine(p.Remote))
@@ -92,7 +94,7 @@ func renderRemotePlan(p api.RemotePlan, now time.Time) string {
 func remoteSnapshotLines(snaps []api.RemoteSnapshot, now time.Time) (lines []string) {
 	for _, snap := range snaps {
 		line := snap.System + "/" + snap.Service
-		if snap.Generation != 0 { // else it was recorded on its way into the catalogue
+		if snap.Generation != 0 { // 0 means that the snapshot was uploaded before it got a number in the catalogue
 			line += fmt.Sprintf("@%d", snap.Generation)
 		}
 		if !snap.At.IsZero() {

@@ -10,9 +10,9 @@ import (
 	"github.com/isonomia-mesh/isonomia/node/api"
 )
 
-// pruneCommand is one run of backup prune.
+// pruneCommand holds the flags and state of one run of "isonomia backup prune".
 type pruneCommand struct {
-	remoteConsent
+	remoteConfirmFlags
 	c                            *console
 	req                          api.BackupRequest
 	dropSnapshots, formerWriters bool
@@ -41,15 +41,15 @@ func (p *pruneCommand) run(ctx context.Context, client *api.Client) error {
 	switch {
 	case p.dropSnapshots && !p.req.Damaged:
 		return usagef("Add --damaged.", "--drop-snapshots applies only to damaged or missing snapshots, so it needs --damaged")
-	case !needsPlan && !p.asks(p.c):
+	case !needsPlan && !p.shouldPrompt(p.c):
 		return runBackupTask(ctx, p.c, client, api.BackupPrune, p.req)
 	}
-	names, err := p.remotes(ctx, client)
+	names, err := p.remotesToPrune(ctx, client)
 	if err != nil {
 		return err
 	}
 	if p.dryRun {
-		return p.show(ctx, client, names)
+		return p.showPlans(ctx, client, names)
 	}
 	report := api.BackupReport{OK: true, Snapshots: []api.BackupOutcome{}}
 	for _, name := range names {
@@ -58,7 +58,7 @@ func (p *pruneCommand) run(ctx context.Context, client *api.Client) error {
 		switch {
 		case lacksRemotePlans(err) && !needsPlan && name == names[0]:
 			return runBackupTask(ctx, p.c, client, api.BackupPrune, p.req)
-		case isRefusal && len(names) > 1 && ctx.Err() == nil: // one remote stops no other
+		case isRefusal && len(names) > 1 && ctx.Err() == nil: // a failure on one remote must not stop the pruning of the others
 			out = api.BackupOutcome{Name: name, Failure: refusal.Message, Hint: refusal.Hint}
 		case err != nil:
 			return err
@@ -66,11 +66,11 @@ func (p *pruneCommand) run(ctx context.Context, client *api.Client) error {
 		report.Remotes = append(report.Remotes, out)
 		report.OK = report.OK && out.Failure == ""
 	}
-	return sayBackupReport(p.c, report)
+	return printBackupReport(p.c, report)
 }
 
-// remotes returns the names of those that are meant; at least one.
-func (p *pruneCommand) remotes(ctx context.Context, client *api.Client) (names []string, _ error) {
+// remotesToPrune returns the remote named by --remote, or else all writable remotes. On success, it returns at least one name.
+func (p *pruneCommand) remotesToPrune(ctx context.Context, client *api.Client) (names []string, _ error) {
 	if p.req.Name != "" {
 		return []string{p.req.Name}, nil
 	}
@@ -86,7 +86,7 @@ func (p *pruneCommand) remotes(ctx context.Context, client *api.Client) (names [
 			names = append(names, r.Name)
 		}
 	}
-	if len(names) == 0 { // the node says why it is read-only
+	if len(names) == 0 { // try a read-only remote, so that the node's error explains why it is read-only
 		return []string{all[0].Name}, nil
 	}
 	return names, nil
@@ -96,7 +96,7 @@ func (p *pruneCommand) request(name string) *api.PruneRequest {
 	return &api.PruneRequest{Name: name, Damaged: p.req.Damaged, FormerWriters: p.formerWriters}
 }
 
-func (p *pruneCommand) show(ctx context.Context, client *api.Client, names []string) (err error) {
+func (p *pruneCommand) showPlans(ctx context.Context, client *api.Client, names []string) (err error) {
 	plans := make([]api.RemotePlan, len(names))
 	for i, name := range names {
 		if plans[i], err = client.PlanRemote(ctx, api.RemotePlanRequest{Prune: p.request(name)}); err != nil {
@@ -106,7 +106,7 @@ func (p *pruneCommand) show(ctx context.Context, client *api.Client, names []str
 	if p.c.json {
 		return printList(p.c, plans)
 	}
-	sayRemotePlans(p.c, plans...)
+	printRemotePlans(p.c, plans...)
 	return nil
 }
 
@@ -116,13 +116,13 @@ func (p *pruneCommand) prune(ctx context.Context, client *api.Client, name strin
 	if err != nil {
 		return api.BackupOutcome{}, err
 	}
-	if !p.asks(p.c) && !p.dropSnapshots {
+	if !p.shouldPrompt(p.c) && !p.dropSnapshots {
 		planned.Snapshots = nil
 	}
 	if !p.c.json {
 		fmt.Fprint(p.c.err, renderRemotePlan(planned, p.c.now()))
 	}
-	if p.asks(p.c) && !planned.IsHarmless() {
+	if p.shouldPrompt(p.c) && !planned.IsHarmless() {
 		if err := p.c.confirm(ctx, "Drop these backups and snapshots from remote "+oneLine(name)+"?"); err != nil {
 			return api.BackupOutcome{}, err
 		}

@@ -13,14 +13,14 @@ import (
 	"github.com/isonomia-mesh/isonomia/node/api"
 )
 
-// backupSource has the flags that name a backup on a remote which no cluster here knows.
-type backupSource struct {
+// backupSourceFlags select a backup by the remote's URL, for commands that read backups without the cluster that wrote them.
+type backupSourceFlags struct {
 	url, backup, asOf string
 	allowUnsigned     bool
 	login             remotelogin.Flags
 }
 
-func (s *backupSource) register(flags *pflag.FlagSet) {
+func (s *backupSourceFlags) register(flags *pflag.FlagSet) {
 	flags.StringVar(&s.url, "from", "", "`URL` of the remote that stores the backups")
 	flags.StringVar(&s.backup, "backup", "", "`ID` of the backup, or a time such as '2026-12-24 18:00' for the last backup up to that time (default: the newest backup)")
 	flags.StringVar(&s.asOf, "as-of", "", "after a security breach: ignore everything that reached the remote after this `TIME`, by the remote's clock")
@@ -28,14 +28,14 @@ func (s *backupSource) register(flags *pflag.FlagSet) {
 	s.login.Register(flags)
 }
 
-func (s *backupSource) read(ctx context.Context, c *console, key *recoveryKey) (out api.BackupSource, err error) {
+func (s *backupSourceFlags) read(ctx context.Context, c *console, key *recoveryKey) (out api.BackupSource, err error) {
 	if s.url == "" || key.file == "" {
 		return out, usagef("add --from URL --recovery-key-file FILE", "this command needs the URL of a backup remote, and the recovery key of the cluster that wrote the backups")
 	}
 	if err := key.read(); err != nil {
 		return out, err
 	}
-	asOf, ok := parseMoment(s.asOf, time.Local)
+	asOf, ok := parseTimeArg(s.asOf, time.Local)
 	if s.asOf != "" && !ok {
 		return out, usagef("write the time like '2026-12-24 18:00' or 2026-12-24T17:00:00Z", "--as-of: %q is not a time", s.asOf)
 	}
@@ -48,16 +48,16 @@ func (s *backupSource) read(ctx context.Context, c *console, key *recoveryKey) (
 	return out, err
 }
 
-// backupSelector gives a time its zone, because the node may be in another.
+// backupSelector returns the value of --backup. It adds the local zone to a time, because the node may be in another time zone.
 func backupSelector(text string) string {
-	if t, ok := parseMoment(text, time.Local); ok {
+	if t, ok := parseTimeArg(text, time.Local); ok {
 		return t.Format(time.RFC3339)
 	}
 	return text
 }
 
-// parseMoment reads a time. A date means the end of that day.
-func parseMoment(text string, zone *time.Location) (time.Time, bool) {
+// parseTimeArg parses a time in one of several common formats. A date alone means the end of that day.
+func parseTimeArg(text string, zone *time.Location) (time.Time, bool) {
 	for _, layout := range []string{time.RFC3339, time.DateTime, "2006-01-02T15:04:05", "2006-01-02 15:04", "2006-01-02T15:04", "2006-01-02T15:04Z07:00"} {
 		if t, err := time.ParseInLocation(layout, text, zone); err == nil {
 			return t, true
@@ -67,8 +67,8 @@ func parseMoment(text string, zone *time.Location) (time.Time, bool) {
 	return t, err == nil
 }
 
-// downloads shows the progress of one download after another.
-type downloads struct {
+// downloadProgress shows the progress of consecutive downloads from a backup remote.
+type downloadProgress struct {
 	show  progress.Display
 	bar   progress.Meter
 	live  bool
@@ -76,25 +76,25 @@ type downloads struct {
 	shown time.Time
 }
 
-func (c *console) downloads() *downloads {
+func (c *console) newDownloadProgress() *downloadProgress {
 	show := c.display()
-	return &downloads{show: show, bar: show.Meter("reading the remote"), live: c.live}
+	return &downloadProgress{show: show, bar: show.Meter("reading the remote"), live: c.live}
 }
 
-func (d *downloads) set(what string, done, total int64) {
+func (d *downloadProgress) set(what string, done, total int64) {
 	amount := fmt.Sprintf("%s of %s", byteSize(done), byteSize(total))
 	switch {
 	case what != d.what:
 		d.what, d.shown = what, time.Now()
 		d.show.Line("Fetching " + oneLine(what))
-	case !d.live && time.Since(d.shown) >= progressEvery:
+	case !d.live && time.Since(d.shown) >= progressInterval:
 		d.shown = time.Now()
 		d.show.Line("  " + amount)
 	}
 	d.bar.Set(done, total, amount)
 }
 
-func (d *downloads) end() {
+func (d *downloadProgress) end() {
 	d.bar.End()
 	d.show.Close()
 }

@@ -23,9 +23,9 @@ func newCACommand(c *console) *cobra.Command {
 				return err
 			}
 			if workers {
-				return c.printEither(ca, ca.Managers+ca.Workers)
+				return c.printJSONOrText(ca, ca.Managers+ca.Workers)
 			}
-			return c.printEither(ca, ca.Managers)
+			return c.printJSONOrText(ca, ca.Managers)
 		}),
 	}
 	cmd.Flags().BoolVar(&workers, "workers", false, "also print the CA of workers")

@@ -13,7 +13,7 @@ import (
 	"github.com/isonomia-mesh/isonomia/node/api"
 )
 
-const renewalPoll = 200 * time.Millisecond
+const renewalPollInterval = 200 * time.Millisecond
 
 func newCertificatesCommand(c *console) *cobra.Command {
 	list := &cobra.Command{
@@ -28,9 +28,9 @@ func newCertificatesCommand(c *console) *cobra.Command {
 				return err
 			}
 			if len(all) == 0 {
-				return c.printEither(all, c.nothing("No certificates. Each host that you publish through an ingress gets a certificate automatically.\n"))
+				return c.printJSONOrText(all, c.emptyListMessage("No certificates. Each host that you publish through an ingress gets a certificate automatically.\n"))
 			}
-			return c.printEither(all, renderCertificates(all, c.now(), c.paint(), c.wrapWidth()))
+			return c.printJSONOrText(all, renderCertificates(all, c.now(), c.paint(), c.wrapWidth()))
 		}),
 	}
 	root := &cobra.Command{
@@ -47,7 +47,7 @@ func newCertificatesCommand(c *console) *cobra.Command {
 			if err != nil {
 				return err
 			}
-			return c.printEither(root, root.Certificate)
+			return c.printJSONOrText(root, root.Certificate)
 		}),
 	}
 	cmd := &cobra.Command{
@@ -115,7 +115,7 @@ func newRenewCommand(c *console) *cobra.Command {
 			if err != nil {
 				return err
 			}
-			return c.printEither(cert, renderCertificates([]api.Certificate{cert}, c.now(), c.paint(), c.wrapWidth()))
+			return c.printJSONOrText(cert, renderCertificates([]api.Certificate{cert}, c.now(), c.paint(), c.wrapWidth()))
 		}),
 	}
 	cmd.Flags().BoolVar(&detach, "detach", false, "do not wait for the result")
@@ -124,7 +124,7 @@ func newRenewCommand(c *console) *cobra.Command {
 
 func awaitRenewal(ctx context.Context, client *api.Client, old api.Certificate) (api.Certificate, error) {
 	for {
-		wait.For(ctx, renewalPoll)
+		wait.For(ctx, renewalPollInterval)
 		all, err := client.Certificates(ctx)
 		if err != nil {
 			return old, err

@@ -72,7 +72,7 @@ func (c *console) printCertificateSettings(s api.CertificateSettings, err error)
 	if len(hooks) > 0 {
 		text += "\n" + plainTable(c.paint(), c.wrapWidth(), []string{"DNS HOOK", "USER", "SYSTEMS", "VARIABLES", "COMMAND"}, hooks)
 	}
-	return c.printEither(s, text)
+	return c.printJSONOrText(s, text)
 }
 
 func newDNSHookCommand(c *console) *cobra.Command {

@@ -9,13 +9,14 @@ import (
 	"github.com/spf13/pflag"
 )
 
-// In exec and run, the flags after a command are that command's, as with Docker. Release da9688d took them as its own, so its
-// long flags keep their meaning in a line that it accepted. Short flags are too often the command's own, as in mysqldump -uroot.
+// As in Docker, exec and run pass the flags after the user's command to that command. Release da9688d parsed them as isonomia's own, so long flags
+// keep that meaning in any command line which that release accepted. Short flags mostly do not, because they too often belong to the user's command,
+// as in mysqldump -uroot.
 
-// The annotations of such a command, and of its flags that are newer than that release.
+// Cobra annotations: the first marks exec and run, and the second marks their flags that are newer than release da9688d.
 const (
-	takesCommand      = "takes-command"
-	onlyBeforeCommand = "only-before-command"
+	annotationTakesCommand      = "takes-command"
+	annotationOnlyBeforeCommand = "only-before-command"
 )
 
 const (
@@ -23,24 +24,24 @@ const (
 	helpFlag   = "help"
 )
 
-// guardingFlags say where and whether a command runs. They are ours in any line.
-var guardingFlags = []string{"system", "context", "node", "index", "dry-run"}
+// safetyFlags decide where and whether a command runs, so isonomia takes them as its own even after the user's command.
+var safetyFlags = []string{"system", "context", "node", "index", "dry-run"}
 
-// separateCommand returns a command line with -- before the command, and a note if a word after it has stayed ours.
-func separateCommand(root *cobra.Command, args []string) (separated []string, note string) {
+// separateUserCommand inserts -- before the user's command in exec and run. note tells the user if isonomia still consumes a later argument.
+func separateUserCommand(root *cobra.Command, args []string) (separated []string, note string) {
 	cmd, _, err := root.Find(args)
-	if err != nil || cmd.Annotations[takesCommand] == "" {
+	if err != nil || cmd.Annotations[annotationTakesCommand] == "" {
 		return args, ""
 	}
 	cmd.InitDefaultHelpFlag()
-	start := commandStart(cmd.Flags(), args)
+	start := userCommandIndex(cmd.Flags(), args)
 	if start < 0 {
 		return args, ""
 	}
 	_, _, wasAccepted := takeFlags(cmd.Flags(), args[start:], func(f *pflag.Flag, words []string) bool {
-		return f.Annotations[onlyBeforeCommand] == nil && (f.Name != helpFlag || isLongFlag(words[0]))
+		return f.Annotations[annotationOnlyBeforeCommand] == nil && (f.Name != helpFlag || isLongFlag(words[0]))
 	})
-	isOurs := func(f *pflag.Flag, _ []string) bool { return slices.Contains(guardingFlags, f.Name) }
+	isOurs := func(f *pflag.Flag, _ []string) bool { return slices.Contains(safetyFlags, f.Name) }
 	if wasAccepted {
 		isOurs = func(_ *pflag.Flag, words []string) bool {
 			return isLongFlag(words[0]) || len(words[0]) == len("-u") && areAllFlags(cmd.Flags(), words)
@@ -53,7 +54,7 @@ func separateCommand(root *cobra.Command, args []string) (separated []string, no
 	}
 	switch {
 	case len(ours) > 0:
-		taken, _ := flagsAt(cmd.Flags(), ours)
+		taken, _ := parseLeadingFlags(cmd.Flags(), ours)
 		note = fmt.Sprintf("a flag after %s is treated as isonomia's own --%s. To pass the flag to %[1]s, write -- before %[1]s", args[start], taken[0].Name)
 	case allOurs && slices.Contains(args[start:], endOfFlags):
 		note = fmt.Sprintf("%s does not get the -- that follows it, because isonomia reads that -- as the end of its own flags. To pass the -- to %[1]s, write another -- before %[1]s", args[start])
@@ -61,11 +62,11 @@ func separateCommand(root *cobra.Command, args []string) (separated []string, no
 	return separated, note
 }
 
-// commandStart returns the index of the word after our command and the service; -1 if -- or a wrong flag comes first.
-func commandStart(known *pflag.FlagSet, args []string) int {
+// userCommandIndex returns the index of the argument after the subcommand and the service, or -1 if -- or an unknown flag comes first.
+func userCommandIndex(known *pflag.FlagSet, args []string) int {
 	const wordsBefore = 2
 	for i, words := 0, 0; i < len(args); {
-		flags, length := flagsAt(known, args[i:])
+		flags, length := parseLeadingFlags(known, args[i:])
 		switch {
 		case len(flags) > 0:
 		case isFlag(args[i]):
@@ -80,12 +81,12 @@ func commandStart(known *pflag.FlagSet, args []string) int {
 	return -1
 }
 
-// takeFlags takes the chosen flags out of args, with their values. all is false if another flag is left before --.
-// chosen gets the words from the flag to the end of the line.
+// takeFlags removes the flags that chosen accepts from args, with their values. all is false if any other flag remains before --. chosen receives the
+// arguments from the flag onwards.
 func takeFlags(known *pflag.FlagSet, args []string, chosen func(f *pflag.Flag, words []string) bool) (taken, rest []string, all bool) {
 	all = true
 	for len(args) > 0 && args[0] != endOfFlags {
-		flags, length := flagsAt(known, args)
+		flags, length := parseLeadingFlags(known, args)
 		if len(flags) > 0 && !slices.ContainsFunc(flags, func(f *pflag.Flag) bool { return !chosen(f, args) }) {
 			taken = append(taken, args[:length]...)
 			args = args[length:]
@@ -108,14 +109,14 @@ func areAllFlags(known *pflag.FlagSet, args []string) bool {
 	return len(rest) == 0
 }
 
-// flagsAt returns the flags in the first of args, and how many words they take. It returns none if pflag would refuse the word.
-func flagsAt(known *pflag.FlagSet, args []string) (flags []*pflag.Flag, length int) {
+// parseLeadingFlags returns the flags in args[0], and how many arguments they consume. It returns no flags if pflag would reject args[0].
+func parseLeadingFlags(known *pflag.FlagSet, args []string) (flags []*pflag.Flag, length int) {
 	if !isFlag(args[0]) {
 		return nil, 1
 	}
 	for length := 1; length <= min(2, len(args)); length++ {
 		scratch := pflag.NewFlagSet("", pflag.ContinueOnError)
-		scratch.Usage = func() {} // pflag would print the flags when it meets --help
+		scratch.Usage = func() {} // otherwise pflag prints the usage when it sees --help
 		scratch.AddFlagSet(known)
 		flags = nil
 		collect := func(f *pflag.Flag, _ string) error {

@@ -21,29 +21,29 @@ import (
 	"github.com/isonomia-mesh/isonomia/node/client"
 )
 
-// composition is the Compose project that a command works on, if any.
-type composition struct {
+// composeState holds the Compose flags of a command, and the project and model that it has loaded, if any.
+type composeState struct {
 	flags   compose.Options
 	project *compose.Project
 	model   *compose.Model
 
-	projectName string // Docker's -p
+	projectName string // the value of -p, as in docker compose
 	parentDir   string // see findParentProject
 	retranslate bool
-	// omitsRepeatedWarnings keeps the output of a daily command short.
+	// omitsRepeatedWarnings hides the warnings that the last deployment already showed, to keep the output of frequent commands short.
 	omitsRepeatedWarnings bool
-	// load reads the project with what the cluster knows of it; nil without a cluster.
+	// load loads the project together with the cluster's record of its last deployment. It is nil for commands that use no cluster.
 	load func(context.Context, compose.Options) (*compose.Project, error)
 }
 
-// composeFlags is projectFlags for a command that also takes a directory.
-func (c *console) composeFlags(cmd *cobra.Command) {
-	c.projectFlags(cmd)
+// addComposeFlags is like addProjectFlags, but also documents the command's DIR argument.
+func (c *console) addComposeFlags(cmd *cobra.Command) {
+	c.addProjectFlags(cmd)
 	cmd.Long += "\n\nDIR can also be the path of a Compose file. A directory is deployed as a Compose project if it contains a Compose file and\n" +
 		"no HCL model (files named *.hcl)."
 }
 
-func (c *console) projectFlags(cmd *cobra.Command) {
+func (c *console) addProjectFlags(cmd *cobra.Command) {
 	flags, opts := cmd.Flags(), &c.compose.flags
 	flags.StringArrayVarP(&opts.Files, "file", "f", nil, "Compose `FILE` to read; later files override earlier files (repeatable)")
 	flags.StringArrayVar(&opts.EnvFiles, "env-file", nil, "read the variables of the Compose file from `FILE` instead of .env (repeatable)")
@@ -53,12 +53,12 @@ func (c *console) projectFlags(cmd *cobra.Command) {
 	_ = cmd.RegisterFlagCompletionFunc("profile", cobra.NoFileCompletions)
 }
 
-func (c *console) retranslateFlag(cmd *cobra.Command) {
+func (c *console) addRetranslateFlag(cmd *cobra.Command) {
 	cmd.Flags().BoolVar(&c.compose.retranslate, "retranslate", false, "apply the Compose keys that were ignored when an earlier release of Isonomia deployed this project")
 }
 
-// options returns what to load for a command's argument, and whether that is a Compose project.
-func (p *composition) options(path string) (opts compose.Options, ok bool) {
+// loadOptions returns the options for loading a command's path argument, and reports whether that path is a Compose project.
+func (p *composeState) loadOptions(path string) (opts compose.Options, ok bool) {
 	opts = p.flags
 	opts.Dir, opts.Environ = path, os.Environ()
 	if p.projectName != "" {
@@ -74,21 +74,21 @@ func (p *composition) options(path string) (opts compose.Options, ok bool) {
 	return opts, len(opts.Files) > 0 || compose.FileIn(path) != "" && checkNoModel(path) == nil
 }
 
-// relocate makes a message about a translated model point to the Compose file.
-func (p *composition) relocate(text string) string {
+// relocate rewrites the positions in a message about the generated model, so that they point into the Compose file.
+func (p *composeState) relocate(text string) string {
 	if p.model == nil {
 		return text
 	}
 	return p.model.Relocate(text)
 }
 
-func (p *composition) relocateAll(texts []string) {
+func (p *composeState) relocateAll(texts []string) {
 	for i, text := range texts {
 		texts[i] = p.relocate(text)
 	}
 }
 
-// loadCompose is loadModel for a Compose project.
+// loadCompose loads and translates a Compose project. It is the counterpart of loadModel, which loads HCL.
 func (c *console) loadCompose(ctx context.Context, opts compose.Options, load client.LoadOptions) (*client.Model, error) {
 	if len(load.Values) > 0 {
 		return nil, usagef("set the variables of a Compose file in the environment, in .env or with --env-file", "--var and --var-file are not for a Compose file; they apply only to HCL models")
@@ -97,9 +97,9 @@ func (c *console) loadCompose(ctx context.Context, opts compose.Options, load cl
 	if c.compose.load == nil {
 		c.compose.project = compose.Load(ctx, opts)
 		c.compose.project.StartIfUnready = true
-		c.compose.project.SecondCopy = true // as for a new project
+		c.compose.project.SecondCopy = true // without a cluster, use the defaults of a new project
 		c.compose.project.WritableFiles = true
-		c.compose.project.Nodes = []api.ContainerRights{{}} // as for a node without flags
+		c.compose.project.Nodes = []api.ContainerRights{{}} // assume one node that grants containers no extra rights
 	} else if c.compose.project, err = c.compose.load(ctx, opts); err != nil {
 		return nil, err
 	}
@@ -110,7 +110,7 @@ func (c *console) loadCompose(ctx context.Context, opts compose.Options, load cl
 	m := c.compose.model
 	for _, svc := range m.Config.Services {
 		for i, pkg := range svc.Packages {
-			if !pkg.Remote() && m.Builds[pkg.Location] == nil { // absolute, because some are outside the project
+			if !pkg.Remote() && m.Builds[pkg.Location] == nil { // use absolute paths, because some packages are outside the project
 				svc.Packages[i].Location = cmp.Or(m.Outside[pkg.Location], filepath.Join(c.compose.project.Dir, pkg.Location))
 			}
 		}
@@ -118,15 +118,11 @@ func (c *console) loadCompose(ctx context.Context, opts compose.Options, load cl
 	return &client.Model{Source: m.Source, Config: m.Config, Warnings: warnings, Skip: m.Skips, KeepImages: m.KeepImages, KeepPackages: m.KeptPackages}, source.AddInventories(ctx, load.Inventories, m.Source)
 }
 
-// translate makes the project's model, and shows the warnings that are new. Under --json it returns them instead.
+// translateProject generates the Compose project's model, and prints the warnings not yet shown. With --json it returns them instead.
 func (c *console) translate(images map[string]image.Config) (warnings []string, err error) {
 	m, yaml := c.compose.project.TranslateForNodes(images), c.compose.project.Source
 	if m.Diagnostics.HasErrors() {
-		failures := slices.DeleteFunc(m.Diagnostics, func(d config.Diagnostic) bool {
-			return d.Severity == config.SeverityWarning && !strings.Contains(d.Summary, "not set")
-		})
-		slices.SortStableFunc(failures, func(a, b config.Diagnostic) int { return cmp.Compare(a.Severity, b.Severity) }) // an unset variable is often the cause
-		return nil, c.modelError(&client.ModelError{Diagnostics: failures, Source: yaml})
+		return nil, c.modelError(&client.ModelError{Diagnostics: m.Failures(), Source: yaml})
 	}
 	shown := cmp.Or(c.compose.model, &compose.Model{}).Diagnostics
 	repeated := 0
@@ -148,7 +144,7 @@ func (c *console) translate(images map[string]image.Config) (warnings []string, 
 	return warnings, nil
 }
 
-// uploadCompose sends the images. Then it translates again, since only they say which services have data.
+// uploadCompose uploads the images, and then translates the project again, because only the images reveal which services have volumes.
 func (op *operation) uploadCompose(ctx context.Context, m *client.Model) error {
 	images := map[string]image.Config{}
 	m.Inspect = func(service string, c image.Config) { images[service] = c }
@@ -176,8 +172,8 @@ func newConfigConvertCommand(c *console) *cobra.Command {
 		Example: "  isonomia config convert compose.yaml\n  isonomia config convert -f compose.yaml -f production.yaml > services.hcl",
 		Args:    oneOrNone,
 		RunE: func(cmd *cobra.Command, args []string) error {
-			opts, ok := c.compose.options(directory(args))
-			if !ok && compose.FileIn(opts.Dir) == "" { // a model may be there: the shell has just created it
+			opts, ok := c.compose.loadOptions(directory(args))
+			if !ok && compose.FileIn(opts.Dir) == "" { // accept a directory that also has an HCL file, which the shell's redirection may just have created
 				return source.Invalid(opts.Dir, "there is no Compose file in %q", opts.Dir)
 			}
 			loaded, err := c.loadCompose(cmd.Context(), opts, client.LoadOptions{})
@@ -193,6 +189,6 @@ func newConfigConvertCommand(c *console) *cobra.Command {
 			return err
 		},
 	}
-	c.composeFlags(cmd)
+	c.addComposeFlags(cmd)
 	return cmd
 }

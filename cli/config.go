@@ -58,7 +58,7 @@ func newConfigCheckCommand(c *console) *cobra.Command {
 		},
 	}
 	valueFlags(cmd, &given)
-	c.composeFlags(cmd)
+	c.addComposeFlags(cmd)
 	return cmd
 }
 

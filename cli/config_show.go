@@ -34,7 +34,7 @@ func newConfigShowCommand(c *console) *cobra.Command {
 				return err
 			}
 			if len(args) > 0 {
-				if err := m.narrowTo(args[0]); err != nil {
+				if err := m.keepOnlyFile(args[0]); err != nil {
 					return err
 				}
 			}
@@ -54,22 +54,22 @@ func newConfigShowCommand(c *console) *cobra.Command {
 	return cmd
 }
 
-// deployedFiles are the files of a deployment. In JSON, the Compose files are beside those of the model.
+// deployedFiles is the output of "config show": the files of a deployed model, and the Compose files from which it was generated.
 type deployedFiles struct {
 	api.Model
 	ComposeFiles map[string]string `json:"compose_files,omitempty"`
 
-	variables string // as compose.DescribeVariables returns them
+	variables string // the output of compose.DescribeVariables
 }
 
 func readDeployedFiles(ctx context.Context, client *api.Client, system string, generation uint64) (out deployedFiles, err error) {
 	out.Model, err = client.Model(ctx, system, generation)
-	isDown := api.CodeOf(err) == api.CodeNotFound && generation == 0 // or its first deployment has not succeeded
+	isDown := api.CodeOf(err) == api.CodeNotFound && generation == 0 // also true if the system's first deployment has not succeeded
 	if !isDown && out.Files[api.ComposeModelFile] == nil {
 		return out, err
 	}
 	deployed, projectErr := client.Project(ctx, api.ProjectRequest{System: system, Generation: out.Generation})
-	if api.CodeOf(projectErr) == api.CodeNotFound { // also from a node of an earlier release
+	if api.CodeOf(projectErr) == api.CodeNotFound { // no stored project, or the node is too old to have this route
 		return out, err
 	}
 	if projectErr != nil {
@@ -86,8 +86,8 @@ func readDeployedFiles(ctx context.Context, client *api.Client, system string, g
 	return out, nil
 }
 
-// narrowTo leaves one file, among those of the model.
-func (m *deployedFiles) narrowTo(name string) error {
+// keepOnlyFile reduces m to the named model file or Compose file, which it puts in m.Files.
+func (m *deployedFiles) keepOnlyFile(name string) error {
 	text, ok := m.Files[name]
 	if written, isCompose := m.ComposeFiles[path.Clean(name)]; isCompose {
 		text, ok = []byte(written), true

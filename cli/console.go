@@ -46,7 +46,7 @@ type console struct {
 	otherSystemHere bool         // the model in the current directory is not that of the default system
 	commands        []string     // the names that hints give their --context
 
-	compose composition
+	compose composeState
 	labels  label.Set // of the system, for a command that works on data
 
 	connected *client.Client // nil until connect
@@ -118,13 +118,13 @@ func (c *console) display() progress.Display {
 
 // sayf writes one line for people.
 func (c *console) sayf(format string, args ...any) {
-	fmt.Fprintln(c.talk(), c.hinted(fmt.Sprintf(format, args...)))
+	fmt.Fprintln(c.talk(), c.adaptHint(fmt.Sprintf(format, args...)))
 }
 
 // warn writes a warning to stderr. Under --json it does nothing, because the answer contains the warning.
 func (c *console) warn(text string) {
 	if text != "" && !c.json {
-		fmt.Fprintf(c.err, "%s %s\n", painter{c.colorErr}.yellow("warning:"), cleanText(c.hinted(text)))
+		fmt.Fprintf(c.err, "%s %s\n", painter{c.colorErr}.yellow("warning:"), cleanText(c.adaptHint(text)))
 	}
 }
 
@@ -170,7 +170,7 @@ func (c *console) confirm(ctx context.Context, question string) error {
 	if c.cannotAsk() {
 		return usagef("add --yes to go ahead without being asked for confirmation", "cannot ask for confirmation: %q needs a terminal", question)
 	}
-	fmt.Fprintf(c.err, "%s [y/N] ", c.targeted(question))
+	fmt.Fprintf(c.err, "%s [y/N] ", c.prefixWithTarget(question))
 	answer := make(chan string, 1)
 	go func() { // a read of a terminal cannot be interrupted; the process ends soon after ctx does
 		line, _ := c.in.ReadString('\n')

@@ -12,8 +12,8 @@ import (
 
 func (c *console) contexts() login.Contexts { return login.Contexts(login.Dir(c.getenv)) }
 
-// namedContext returns the name that a new login is to get; "" if none is given.
-func (c *console) namedContext() string { return cmp.Or(c.context, c.getenv("ISONOMIA_CONTEXT")) }
+// requestedContext returns the context name from --context or $ISONOMIA_CONTEXT, or "" if neither is set.
+func (c *console) requestedContext() string { return cmp.Or(c.context, c.getenv("ISONOMIA_CONTEXT")) }
 
 func (c *console) completeContexts(*cobra.Command, []string, string) ([]cobra.Completion, cobra.ShellCompDirective) {
 	return c.contexts().Names(), cobra.ShellCompDirectiveNoFileComp
@@ -41,9 +41,9 @@ func newContextCommand(c *console) *cobra.Command {
 				return err
 			}
 			if err := c.connect(); err == nil && c.contextInUse() != args[0] {
-				c.note("commands on this machine still go to " + c.cluster() + ", unless you give --context")
+				c.note("commands on this machine still go to " + c.describeCluster() + ", unless you give --context")
 			}
-			return c.contextChanged(args[0], "is the current one")
+			return c.printContextChange(args[0], "is the current one")
 		},
 	}, &cobra.Command{
 		Use: "rename NAME NEW", Short: "Rename a context", Example: "  isonomia context rename default prod",
@@ -52,7 +52,7 @@ func newContextCommand(c *console) *cobra.Command {
 			if err := c.contexts().Rename(args[0], args[1]); err != nil {
 				return err
 			}
-			return c.contextChanged(args[1], "is the new name of context "+args[0])
+			return c.printContextChange(args[1], "is the new name of context "+args[0])
 		},
 	}, newContextRemoveCommand(c))
 	return cmd
@@ -75,14 +75,14 @@ func newContextRemoveCommand(c *console) *cobra.Command {
 			if err := c.contexts().Remove(args[0]); err != nil {
 				return err
 			}
-			return c.contextChanged(args[0], "is removed")
+			return c.printContextChange(args[0], "is removed")
 		},
 	}
 	cmd.Flags().BoolVarP(&yes, "yes", "y", false, "do not ask for confirmation")
 	return cmd
 }
 
-func (c *console) contextChanged(name, how string) error {
+func (c *console) printContextChange(name, how string) error {
 	if c.json {
 		return c.printJSON(map[string]string{"name": name})
 	}

@@ -12,9 +12,9 @@ import (
 	"github.com/isonomia-mesh/isonomia/node/api"
 )
 
-func placeOfCopy(x api.DataCopy) string { return cmp.Or(x.Node, "remote "+x.Remote) }
+func locationOfCopy(x api.DataCopy) string { return cmp.Or(x.Node, "remote "+x.Remote) }
 
-// ageOfCopy says how old its data are.
+// ageOfCopy describes the age of the data in a copy, such as "current" or "5m old".
 func ageOfCopy(x api.DataCopy, now time.Time) string {
 	switch {
 	case x.Current:
@@ -54,12 +54,12 @@ func renderCopies(list []api.DataCopy, labels label.Set, now time.Time, p painte
 		if x.Only {
 			notes = append(notes, "only there")
 		}
-		t.row(plain(labels.Of(x.Service)), plain(nameOfCopy(x)), plain(placeOfCopy(x)), plain(ageOfCopy(x, now)), plain(strings.Join(notes, "; ")))
+		t.row(plain(labels.Of(x.Service)), plain(nameOfCopy(x)), plain(locationOfCopy(x)), plain(ageOfCopy(x, now)), plain(strings.Join(notes, "; ")))
 	}
 	return t.render(width)
 }
 
-// showCopies is snapshots --copies.
+// showCopies implements "snapshots --copies", which lists every known copy of a service's data.
 func (c *console) showCopies(ctx context.Context, client *api.Client, system, service string) error {
 	list, err := client.Copies(ctx, system, service)
 	switch {
@@ -74,17 +74,17 @@ func (c *console) showCopies(ctx context.Context, client *api.Client, system, se
 	return err
 }
 
-// sayOtherCopies follows the list of snapshots with all else that has the data.
-func (c *console) sayOtherCopies(ctx context.Context, client *api.Client, system, service string) {
-	list, _ := client.Copies(ctx, system, service) // an older agent has no such list
+// printOtherCopies prints the copies of a service's data that are not snapshots, such as live data and backups.
+func (c *console) printOtherCopies(ctx context.Context, client *api.Client, system, service string) {
+	list, _ := client.Copies(ctx, system, service) // ignore errors, because an older agent lacks this route
 	list = slices.DeleteFunc(list, func(x api.DataCopy) bool { return x.Kind == api.CopySnapshot })
 	if len(list) > 0 {
 		fmt.Fprint(c.out, "\n"+renderCopies(list, c.labels, c.now(), c.paint(), c.wrapWidth()))
 	}
 }
 
-// onlyThere names copies that go with their node, in one line for each service. They are in the order of the API.
-func onlyThere(lost []api.DataCopy, now time.Time) (lines []string) {
+// describeSoleCopies returns one line per service about the data that exists only on one node. lost must be in the API's order.
+func describeSoleCopies(lost []api.DataCopy, now time.Time) (lines []string) {
 	for len(lost) > 0 {
 		first := lost[0]
 		var names []string

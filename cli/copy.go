@@ -15,8 +15,8 @@ import (
 	"github.com/isonomia-mesh/isonomia/node/api"
 )
 
-// standardStream is the path for a tar archive on standard input or output.
-const standardStream = "-"
+// stdioPath is the path argument of cp that means a tar archive on standard input or output.
+const stdioPath = "-"
 
 func newCopyCommand(c *console) *cobra.Command {
 	var req api.CopyRequest
@@ -33,7 +33,7 @@ func newCopyCommand(c *console) *cobra.Command {
 		Example: "  isonomia cp web:/data/uploads .\n  isonomia cp logo.png web:/data/uploads/\n  isonomia cp web@n2:~/cache - | tar t\n  isonomia cp db.sql db:/tmp/",
 		Args:    between(2, 2),
 		RunE: func(cmd *cobra.Command, args []string) error {
-			local, err := parseCopy(&req, args[0], args[1])
+			local, err := parseCopyArgs(&req, args[0], args[1])
 			if err != nil {
 				return err
 			}
@@ -45,16 +45,16 @@ func newCopyCommand(c *console) *cobra.Command {
 				return err
 			}
 			switch req.Index = indexOf(cmd); {
-			case local == standardStream && req.Upload:
+			case local == stdioPath && req.Upload:
 				err = client.Copy(cmd.Context(), req, c.in, io.Discard, c.note)
-			case local == standardStream && c.live:
+			case local == stdioPath && c.live:
 				return usagef("redirect the output, or give a destination path", "refusing to write a tar archive to a terminal")
-			case local == standardStream:
+			case local == stdioPath:
 				return client.Copy(cmd.Context(), req, http.NoBody, c.out, c.note)
 			case req.Upload:
-				err = c.copyTo(cmd.Context(), client, req, local)
+				err = c.copyToService(cmd.Context(), client, req, local)
 			default:
-				err = c.copyFrom(cmd.Context(), client, req, local)
+				err = c.copyFromService(cmd.Context(), client, req, local)
 			}
 			if err != nil || !c.json {
 				return err
@@ -68,16 +68,16 @@ func newCopyCommand(c *console) *cobra.Command {
 	return cmd
 }
 
-// inService splits SERVICE[@NODE]:PATH. A local path may have a colon after a slash, or after the letter of a drive.
-func inService(arg string) (instance, path string, ok bool) {
+// splitServicePath splits SERVICE[@NODE]:PATH. ok is false for a local path, which may have a colon after a slash or a drive letter.
+func splitServicePath(arg string) (instance, path string, ok bool) {
 	instance, path, ok = strings.Cut(arg, ":")
 	return instance, path, ok && instance != "" && !strings.ContainsAny(instance, `/\`) && filepath.VolumeName(arg) == ""
 }
 
-// parseCopy fills in the service's side of a request, and returns the other.
-func parseCopy(req *api.CopyRequest, source, destination string) (local string, err error) {
-	instance, path, download := inService(source)
-	to, toPath, upload := inService(destination)
+// parseCopyArgs fills req from the SERVICE:PATH argument of cp, and returns the other argument, which is the local path.
+func parseCopyArgs(req *api.CopyRequest, source, destination string) (local string, err error) {
+	instance, path, download := splitServicePath(source)
+	to, toPath, upload := splitServicePath(destination)
 	switch local = destination; {
 	case download == upload || source == "" || destination == "":
 		return "", usagef("for example isonomia cp web:/data/notes.txt . (write ./a:b for a local name with a colon)", "one side must be SERVICE:PATH, and the other a local path")
@@ -86,7 +86,7 @@ func parseCopy(req *api.CopyRequest, source, destination string) (local string, 
 	default:
 		req.Top = filecopy.NameOf(path)
 	}
-	if source == standardStream || download && req.Top == "~" {
+	if source == stdioPath || download && req.Top == "~" {
 		req.Top = filecopy.Contents
 	}
 	req.Service, req.Node, _ = strings.Cut(instance, "@")
@@ -94,7 +94,7 @@ func parseCopy(req *api.CopyRequest, source, destination string) (local string, 
 	return local, nil
 }
 
-func (c *console) copyTo(ctx context.Context, client *api.Client, req api.CopyRequest, source string) error {
+func (c *console) copyToService(ctx context.Context, client *api.Client, req api.CopyRequest, source string) error {
 	source, err := filepath.EvalSymlinks(source)
 	if err != nil {
 		return err
@@ -105,9 +105,9 @@ func (c *console) copyTo(ctx context.Context, client *api.Client, req api.CopyRe
 		func(r io.Reader) error { return client.Copy(ctx, req, r, io.Discard, c.note) })
 }
 
-func (c *console) copyFrom(ctx context.Context, client *api.Client, req api.CopyRequest, destination string) error {
+func (c *console) copyFromService(ctx context.Context, client *api.Client, req api.CopyRequest, destination string) error {
 	to := filecopy.At(destination)
-	if info, err := os.Stat(destination); err == nil && info.IsDir() { // the person has named it, so it may be a link
+	if info, err := os.Stat(destination); err == nil && info.IsDir() { // follow a symlink here, because the user named this directory explicitly
 		to = filecopy.Below(destination, ".")
 	}
 	if os.Geteuid() == 0 {
@@ -119,8 +119,8 @@ func (c *console) copyFrom(ctx context.Context, client *api.Client, req api.Copy
 		func(r io.Reader) error { return filecopy.Unpack(r, to, req.Top, c.note) })
 }
 
-// piped joins a writer to a reader, and returns the error of the one that has failed first. An archive that breaks off between two
-// files looks whole to its reader, so both must succeed.
+// runPiped connects write to read through a pipe, and returns the first error. Both must succeed, because an archive that is cut off between two
+// files looks complete to its reader.
 func piped(write func(io.Writer) error, read func(io.Reader) error) error {
 	r, w := io.Pipe()
 	defer r.Close()
@@ -132,7 +132,7 @@ func piped(write func(io.Writer) error, read func(io.Reader) error) error {
 	}()
 	err := read(r)
 	if err == nil {
-		_, _ = io.Copy(io.Discard, r) // the end of the archive
+		_, _ = io.Copy(io.Discard, r) // drain the archive's trailer, so that write can finish
 	}
 	select {
 	case first := <-written:

@@ -7,8 +7,8 @@ import (
 	"github.com/isonomia-mesh/isonomia/node/api"
 )
 
-// renderCost returns the line that says what a dead node costs; "" if that is unknown. What is to be pasted is never folded.
-func renderCost(cost *api.FailureCost, p painter, width int) string {
+// renderFailureCost describes what the failure of a node would cost, or returns "" if that is unknown. It never wraps text meant for pasting.
+func renderFailureCost(cost *api.FailureCost, p painter, width int) string {
 	if cost == nil {
 		return ""
 	}

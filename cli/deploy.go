@@ -48,7 +48,7 @@ type operation struct {
 	options              deployOptions
 	project              deployedProject
 	edits                editState
-	pulled               *pulledImages       // nil if there are none
+	pulled               *pendingPulls       // nil if there are none
 	dependents           map[string][]string // by service: those that wait for it to start
 	asksOnlyIfItCan      bool                // as in Docker, a script needs no --yes unless data would be lost
 	accepted             bool                // the cluster has the change
@@ -94,7 +94,7 @@ func (op *operation) runDeploy(ctx context.Context, dir string) error {
 		return err
 	}
 	err := op.deploy(ctx, dir)
-	if !op.accepted && op.lostManager(ctx, err) {
+	if !op.accepted && op.hasSwitchedManager(ctx, err) {
 		op.sayf("The manager that had the uploaded packages was lost. Beginning again with another manager.")
 		return op.deploy(ctx, dir)
 	}
@@ -258,9 +258,9 @@ func (op *operation) execute(ctx context.Context) error {
 	op.accepted = true
 	op.forgetPulledImages()
 	if d.Plan.KeepsRunning {
-		d.Until = op.othersHaveStarted()
+		d.Until = op.newPartialStartCheck()
 	} else if len(op.options.services) > 0 {
-		d.Until = func(ev api.WatchEvent) bool { return len(op.lostOthers(ev, d.Generation)) > 0 }
+		d.Until = func(ev api.WatchEvent) bool { return len(op.lostUnselectedServices(ev, d.Generation)) > 0 }
 	}
 	switch {
 	case d.Finished && d.UpdatesProject:
@@ -281,13 +281,13 @@ func (op *operation) execute(ctx context.Context) error {
 		return op.followJob(ctx, d)
 	}
 	last, err := op.watch(ctx, op.client, d, op.timeout)
-	if lost := op.lostOthers(last, d.Generation); len(lost) > 0 && ctx.Err() == nil {
+	if lost := op.lostUnselectedServices(last, d.Generation); len(lost) > 0 && ctx.Err() == nil {
 		op.warn(fmt.Sprintf("the named services are running, but a node is down, so the deployment of generation %d finishes only when %s can run again. See isonomia status",
 			d.Generation, strings.Join(lost, ", ")))
 		return op.result(d.DeployReply, api.OutcomeRunning, "")
 	}
 	if err != nil && d.Plan.KeepsRunning && last.Outcome == api.OutcomeStuck && ctx.Err() == nil {
-		return op.keptRunning(last, err)
+		return op.reportPartialFailure(last, err)
 	}
 	if err != nil {
 		return err
@@ -341,8 +341,8 @@ func (op *operation) result(reply api.DeployReply, outcome, why string) error {
 func (op *operation) consent(ctx context.Context, ch *client.Change, plan api.Plan) error {
 	op.compose.relocateAll(plan.Warnings)
 	op.planWarnings = plan.Warnings
-	op.sayContext()
-	fmt.Fprint(op.talk(), op.inContext(renderPlan(plan, op.paint(), op.wrapWidth())))
+	op.printContext()
+	fmt.Fprint(op.talk(), op.addContextFlag(renderPlan(plan, op.paint(), op.wrapWidth())))
 	others := ch.Others(plan)
 	switch {
 	case op.asksOnlyIfItCan && op.cannotAsk() && !op.yes:

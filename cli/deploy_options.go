@@ -21,10 +21,10 @@ const (
 	pullNever    pullMode = "never"
 )
 
-// deployOptions are those in which up and deploy differ by default.
+// deployOptions holds the flags of up and deploy, whose defaults differ between the two commands.
 type deployOptions struct {
 	isUp     bool
-	services []string // as the Compose file names them; none means all
+	services []string // service names as in the Compose file; empty means all services
 	noDeps   bool
 	pull     pullMode
 
@@ -37,7 +37,7 @@ type deployOptions struct {
 	copyEdits, forgetEdits bool
 }
 
-// register adds the flags. The present values are their defaults.
+// register adds the deploy flags to cmd. Their defaults depend on o.isUp.
 func (o *deployOptions) register(cmd *cobra.Command) {
 	flags := cmd.Flags()
 	policy := "follow pull_policy, or always pull if it is not set"
@@ -72,10 +72,10 @@ func (o *deployOptions) check() error {
 	return nil
 }
 
-// keepsOrphans is false for a command that has no such flags.
+// keepsOrphans reports whether services that are no longer in the Compose file keep running. It is false for commands without these flags.
 func (o *deployOptions) keepsOrphans() bool { return o.pull != "" && !o.removeOrphans }
 
-// newFeature names what the command asks for that nodes before State version 22 lack; "" if there is nothing.
+// featureNeedingUpgrade names, for an error message, the requested feature that nodes before State version 22 lack. It is "" if there is none.
 func (o *deployOptions) newFeature() string {
 	switch {
 	case o.isUp:
@@ -86,7 +86,7 @@ func (o *deployOptions) newFeature() string {
 	return ""
 }
 
-// configure sets how a Compose project is translated.
+// configureProject applies the flags to the translation settings of a Compose project.
 func (o *deployOptions) configure(project *compose.Project, rebuild bool) {
 	project.KeepsImages = o.isUp || o.pull == pullMissing || o.pull == pullNever
 	project.KeepsBuilds = o.noBuild || o.isUp && !o.build && !rebuild
@@ -94,11 +94,11 @@ func (o *deployOptions) configure(project *compose.Project, rebuild bool) {
 		KeepsOrphans: o.keepsOrphans() || len(o.services) > 0 && !o.isUp}
 }
 
-// applyOptions completes the model and the request before the packages are sent.
+// applyOptions applies the deploy flags to the model and the request. It must run before the packages are uploaded.
 func (op *operation) applyOptions(ctx context.Context, m *client.Model) error {
 	o := &op.options
 	if op.compose.model == nil {
-		if err := op.checkOptionsOfModel(ctx); err != nil {
+		if err := op.checkOptionsForHCL(ctx); err != nil {
 			return err
 		}
 	}
@@ -112,18 +112,18 @@ func (op *operation) applyOptions(ctx context.Context, m *client.Model) error {
 	m.NeverPull = o.pull == pullNever
 	m.AlwaysPull = o.pull == pullAlways
 	op.req.StartStopped = o.startStopped
-	op.req.KeepRunning = o.keepRunning && !op.imports.fromDocker // after a rollback, Docker can take over again
+	op.req.KeepRunning = o.keepRunning && !op.imports.fromDocker // with --from-docker, a failure stops everything, so that Docker can run the project again
 	op.req.Recreate = nil
 	for _, svc := range m.Config.Services {
-		if o.forceRecreate && svc.Run != nil && op.isNamed(svc.Name) {
+		if o.forceRecreate && svc.Run != nil && op.isServiceSelected(svc.Name) {
 			op.req.Recreate = append(op.req.Recreate, svc.Name)
 		}
 	}
 	return op.usePulledImages(ctx, m)
 }
 
-// checkOptionsOfModel refuses what only a Compose project can do, and gives a model in HCL the default of up.
-func (op *operation) checkOptionsOfModel(ctx context.Context) error {
+// checkOptionsForHCL rejects options that only work for Compose projects, and sets up's default pull mode for an HCL model.
+func (op *operation) checkOptionsForHCL(ctx context.Context) error {
 	o := &op.options
 	if len(o.services) > 0 {
 		return usagef("deploy the whole HCL model, without naming services", "only the services of a Compose file can be deployed one by one")
@@ -141,16 +141,16 @@ func (op *operation) checkOptionsOfModel(ctx context.Context) error {
 	return op.checkSupport(has)
 }
 
-// isNamed reports whether the command names a service of the model. Without names, that holds for all that it deploys.
-func (op *operation) isNamed(service string) bool {
+// isServiceSelected reports whether the command line names a service. If it names none, every service being deployed is selected.
+func (op *operation) isServiceSelected(service string) bool {
 	if len(op.options.services) > 0 {
-		return slices.Contains(clusterNames(op.options.services), service)
+		return slices.Contains(clusterServiceNames(op.options.services), service)
 	}
 	return op.compose.model == nil || len(op.compose.model.Selected) == 0 || slices.Contains(op.compose.model.Selected, service)
 }
 
-// clusterNames returns the names that services of a Compose file have in the cluster.
-func clusterNames(written []string) (names []string) {
+// clusterServiceNames converts service names of a Compose file to the names that those services have in the cluster.
+func clusterServiceNames(written []string) (names []string) {
 	for _, name := range written {
 		names = append(names, compose.ServiceName(name))
 	}

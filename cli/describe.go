@@ -18,44 +18,44 @@ import (
 	"github.com/isonomia-mesh/isonomia/node/client"
 )
 
-// describer is what graph and document share: where the description of a system comes from, and where the result goes.
-type describer struct {
+// systemDescriber is the common part of the graph and document commands: it gets a system's description, and writes the rendered result.
+type systemDescriber struct {
 	*console
 	name, output string
 	given        []config.Argument
 }
 
-func (d *describer) flags(cmd *cobra.Command) {
+func (d *systemDescriber) addFlags(cmd *cobra.Command) {
 	systemFlag(cmd, &d.name)
 	valueFlags(cmd, &d.given)
 	cmd.Flags().StringVarP(&d.output, "output", "o", "", "`FILE` to write (default: standard output)")
 	_ = cmd.MarkFlagFilename("output")
 }
 
-func (d *describer) toFile() bool { return d.output != "" && d.output != "-" }
+func (d *systemDescriber) writesToFile() bool { return d.output != "" && d.output != "-" }
 
-// needsFile keeps what people cannot read off a terminal.
-func (d *describer) needsFile(example string) error {
-	if _, isTerminal := terminal(d.out); isTerminal && !d.toFile() && !d.json {
+// refuseTerminalOutput returns a usage error if output that people cannot read, such as a PNG file, would go to a terminal.
+func (d *systemDescriber) refuseTerminalOutput(example string) error {
+	if _, isTerminal := terminal(d.out); isTerminal && !d.writesToFile() && !d.json {
 		return usagef("add -o "+example, "the output is meant for a file, but standard output is a terminal")
 	}
 	return nil
 }
 
-// run writes what render makes of the system. Under --json, standard output gets the description itself.
-func (d *describer) run(cmd *cobra.Command, args []string, render func(context.Context, api.Graph) (string, error)) error {
+// run renders the system's description and writes the result. With --json, standard output gets the description as JSON instead.
+func (d *systemDescriber) run(cmd *cobra.Command, args []string, render func(context.Context, api.Graph) (string, error)) error {
 	g, err := d.describe(cmd, args)
 	if err != nil {
 		return err
 	}
-	if d.json && !d.toFile() {
+	if d.json && !d.writesToFile() {
 		return d.printJSON(g)
 	}
-	text, err := render(cmd.Context(), titled(g, args))
+	text, err := render(cmd.Context(), withDirectoryAsTitle(g, args))
 	if err != nil {
 		return err
 	}
-	if !d.toFile() {
+	if !d.writesToFile() {
 		_, err = io.WriteString(d.out, text)
 		return err
 	}
@@ -69,8 +69,8 @@ func (d *describer) run(cmd *cobra.Command, args []string, render func(context.C
 	return nil
 }
 
-// titled calls a model that names no system after its directory, which says more than "default".
-func titled(g api.Graph, args []string) api.Graph {
+// withDirectoryAsTitle names an unnamed system after its model's directory, which is more informative than "default".
+func withDirectoryAsTitle(g api.Graph, args []string) api.Graph {
 	if len(args) > 0 && g.System == api.DefaultSystem {
 		if dir, err := filepath.Abs(args[0]); err == nil {
 			g.System = filepath.Base(dir)
@@ -79,7 +79,7 @@ func titled(g api.Graph, args []string) api.Graph {
 	return g
 }
 
-func (d *describer) describe(cmd *cobra.Command, args []string) (api.Graph, error) {
+func (d *systemDescriber) describe(cmd *cobra.Command, args []string) (api.Graph, error) {
 	forModel := "to use the project or model in this directory: " + cmd.CommandPath() + " ."
 	if len(args) > 0 {
 		m, err := d.loadModel(cmd.Context(), args[0], client.LoadOptions{Values: d.given})
@@ -95,7 +95,7 @@ func (d *describer) describe(cmd *cobra.Command, args []string) (api.Graph, erro
 	if len(d.given) > 0 {
 		return api.Graph{}, usagef(forModel, "--var and --var-file need the directory of a model as an argument")
 	}
-	g, err := d.deployed(cmd.Context())
+	g, err := d.fetchDeployedGraph(cmd.Context())
 	var e *api.Error
 	if errors.As(err, &e) && e.Code == api.CodeUnreachable {
 		e.Hint = strings.TrimPrefix(strings.TrimSuffix(e.Hint, ".")+"; "+forModel, "; ")
@@ -103,9 +103,9 @@ func (d *describer) describe(cmd *cobra.Command, args []string) (api.Graph, erro
 	return g, err
 }
 
-// deployed asks a node. If another system may be meant, an unknown one is an error: a typo must not replace a file by an
-// empty picture.
-func (d *describer) deployed(ctx context.Context) (api.Graph, error) {
+// fetchDeployedGraph gets a deployed system's description from a node. An unknown system is an error if the user may have meant another, so that a
+// typo does not overwrite a file with an empty diagram.
+func (d *systemDescriber) fetchDeployedGraph(ctx context.Context) (api.Graph, error) {
 	node, err := d.client()
 	if err != nil {
 		return api.Graph{}, err

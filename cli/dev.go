@@ -79,8 +79,8 @@ func newDevCommand(c *console) *cobra.Command {
 	cmd.Flags().StringVar(&data, "data", "", "keep the data of the nodes in `DIR` (default: a temporary directory that is deleted on exit)")
 	systemFlag(cmd, &system)
 	valueFlags(cmd, &d.given)
-	c.composeFlags(cmd)
-	c.retranslateFlag(cmd)
+	c.addComposeFlags(cmd)
+	c.addRetranslateFlag(cmd)
 	insecureFlag(cmd, &d.insecure)
 	abandonFlag(cmd, &d.abandon)
 	_ = cmd.MarkFlagDirname("data")
@@ -128,7 +128,7 @@ func (d *devCluster) run(ctx context.Context, n int, system string, args []strin
 
 // serveDashboard serves the dashboard through any node that runs, so that nodes may be killed to see what happens.
 func (d *devCluster) serveDashboard(ctx context.Context) (stop func()) {
-	local, err := listenForUI(uiPort, false)
+	local, err := listenForUI(defaultUIPort, false)
 	if err != nil {
 		d.warn("the dashboard could not be started: " + err.Error())
 		return func() {}

@@ -11,8 +11,8 @@ import (
 	"github.com/isonomia-mesh/isonomia/node/api"
 )
 
-// shownServices is how many of a node's services df lists, unless it is asked about one node.
-const shownServices = 5
+// maxServicesPerNodeInDF limits the services that df lists for each node, unless it shows only one node.
+const maxServicesPerNodeInDF = 5
 
 func newDFCommand(c *console) *cobra.Command {
 	return &cobra.Command{
@@ -56,7 +56,7 @@ func (c *console) showDisks(disks []api.NodeDisk) error {
 		}
 		nodes.row(row...)
 		if len(disks) > 1 {
-			d.Services = d.Services[:min(len(d.Services), shownServices)]
+			d.Services = d.Services[:min(len(d.Services), maxServicesPerNodeInDF)]
 		}
 		for _, s := range d.Services {
 			hasServices = true
@@ -67,12 +67,12 @@ func (c *console) showDisks(disks []api.NodeDisk) error {
 	if hasServices {
 		text += "\n" + services.render(c.wrapWidth())
 	}
-	_, err := fmt.Fprint(c.out, text+c.mirrorDisks(disks))
+	_, err := fmt.Fprint(c.out, text+c.renderMirrorUsage(disks))
 	return err
 }
 
-// mirrorDisks returns the table of what is inside the mirrors; "" if there are none.
-func (c *console) mirrorDisks(disks []api.NodeDisk) string {
+// renderMirrorUsage returns a table of the disk usage inside each mirror, or "" if there are no mirrors.
+func (c *console) renderMirrorUsage(disks []api.NodeDisk) string {
 	if !slices.ContainsFunc(disks, func(d api.NodeDisk) bool { return len(d.Mirrors) > 0 }) {
 		return ""
 	}
@@ -89,7 +89,7 @@ func (c *console) mirrorDisks(disks []api.NodeDisk) string {
 				used = byteSize(m.Used)
 			}
 			var by []string
-			for _, s := range m.Services[:min(len(m.Services), shownServices)] {
+			for _, s := range m.Services[:min(len(m.Services), maxServicesPerNodeInDF)] {
 				by = append(by, cmp.Or(s.Label, s.Service)+" "+byteSize(s.Bytes))
 			}
 			mirrors.row(plain(d.Node), plain(m.System), plain(role), plain(byteSize(m.Size)), plain(used), plain(strings.Join(by, ", ")))

@@ -16,20 +16,20 @@ import (
 	"github.com/isonomia-mesh/isonomia/node/api"
 )
 
-// This file has what Docker's verbs (up, down, ps, pull and images) share.
+// This file has the code shared by the commands that imitate docker compose: up, down, ps, pull and images.
 
-// dockerVerb is the annotation of those commands.
-const dockerVerb = "docker-verb"
+// annotationDockerVerb is the cobra annotation that marks the commands which imitate docker compose.
+const annotationDockerVerb = "docker-verb"
 
-// dockerFlags adds the flags with which Docker chooses a project.
+// addDockerFlags adds docker compose's flags for selecting a project: -f, -p, --env-file and --profile.
 func (c *console) dockerFlags(cmd *cobra.Command) {
-	cmd.Annotations = map[string]string{dockerVerb: "true"}
-	c.projectFlags(cmd)
+	cmd.Annotations = map[string]string{annotationDockerVerb: "true"}
+	c.addProjectFlags(cmd)
 	cmd.Flags().StringVarP(&c.compose.projectName, "project-name", "p", "", "`NAME` of the project; the same as --system")
 	_ = cmd.RegisterFlagCompletionFunc("project-name", cobra.NoFileCompletions)
 }
 
-// acceptFlags adds hidden flags of Docker that ask for what the command does anyway, or that only concern its output.
+// addIgnoredFlags adds hidden Docker flags that have no effect, because they request the default behaviour or only change the output.
 func acceptFlags(cmd *cobra.Command, names ...string) {
 	for _, name := range names {
 		cmd.Flags().Bool(name, false, "has no effect")
@@ -37,8 +37,8 @@ func acceptFlags(cmd *cobra.Command, names ...string) {
 	}
 }
 
-// takeProjectFlags reads the flags that Docker takes before any verb, as in: isonomia -f production.yaml exec web ls. It returns
-// the remaining arguments. A command that has all of these flags itself gets them unchanged.
+// takeProjectFlags parses docker compose's project flags before the subcommand, as in "isonomia -f production.yaml exec web ls", and returns the
+// remaining arguments. A subcommand that defines these flags itself gets them unchanged.
 func (c *console) takeProjectFlags(root *cobra.Command, args []string) []string {
 	var opts compose.Options
 	var name string
@@ -49,11 +49,11 @@ func (c *console) takeProjectFlags(root *cobra.Command, args []string) []string 
 	flags.StringVarP(&name, "project-name", "p", "", "")
 	var taken, rest []string
 	for len(args) > 0 && isFlag(args[0]) {
-		own, length := flagsAt(flags, args)
+		own, length := parseLeadingFlags(flags, args)
 		if len(own) > 0 {
 			taken = append(taken, args[:length]...)
 		} else {
-			_, length = flagsAt(root.PersistentFlags(), args)
+			_, length = parseLeadingFlags(root.PersistentFlags(), args)
 			rest = append(rest, args[:length]...)
 		}
 		args = args[length:]
@@ -67,29 +67,28 @@ func (c *console) takeProjectFlags(root *cobra.Command, args []string) []string 
 	return remaining
 }
 
-// namedProject returns the system of the project whose file the command line names; "" if it names none. One of
-// Docker's verbs also means the project of the current directory, because no script of a release relies on another default.
-func (c *console) namedProject(cmd *cobra.Command, args []string) string {
-	opts, isProject := c.compose.options(c.projectDir())
+// systemOfComposeProject returns the system of the Compose file on the command line, or "". Docker-style commands also default to the project in the
+// current directory; they are new, so no existing script relies on another default.
+func (c *console) systemOfComposeProject(cmd *cobra.Command, args []string) string {
+	opts, isProject := c.compose.loadOptions(c.projectDir())
 	isAboutAll := len(args) == 0 && slices.Contains([]string{stopKind, startKind, restartKind}, cmd.Name())
-	if !isProject || len(opts.Files) == 0 && cmd.Annotations[dockerVerb] == "" && !isAboutAll || readsModel(cmd, args) {
+	if !isProject || len(opts.Files) == 0 && cmd.Annotations[annotationDockerVerb] == "" && !isAboutAll || readsModel(cmd, args) {
 		return ""
 	}
 	name, _ := compose.Load(cmd.Context(), opts).System()
 	return name
 }
 
-// projectDir returns the directory of the project that one of Docker's verbs works on.
+// projectDir returns the directory of the project on which a Docker-style command, such as up or ps, works.
 func (c *console) projectDir() string { return cmp.Or(c.compose.parentDir, c.dir, ".") }
 
-// findParentProject looks for a Compose file above the current directory, as Docker does, unless the command line or the current
-// directory say which project is meant.
+// findParentProject searches the parent directories for a Compose file, as Docker does, unless the flags or the current directory select a project.
 func (c *console) findParentProject() {
 	here := c.projectDir()
-	if _, isProject := c.compose.options(here); isProject || checkNoModel(here) != nil {
+	if _, isProject := c.compose.loadOptions(here); isProject || checkNoModel(here) != nil {
 		return
 	}
-	for dir, _ := filepath.Abs(here); dir != filepath.Dir(dir); { // without a working directory there is no parent either
+	for dir, _ := filepath.Abs(here); dir != filepath.Dir(dir); { // if Abs fails, there is no parent directory to search
 		if dir = filepath.Dir(dir); compose.FileIn(dir) != "" {
 			c.compose.parentDir = dir
 			c.note("using the project in " + dir)
@@ -100,12 +99,12 @@ func (c *console) findParentProject() {
 
 // lacksCheckout reports whether the command names a system, and the current directory has nothing to deploy as that system.
 func (c *console) lacksCheckout(cmd *cobra.Command) bool {
-	_, isProject := c.compose.options(c.projectDir())
+	_, isProject := c.compose.loadOptions(c.projectDir())
 	_, hasDockerfile := scaffold.ExposedPort(os.DirFS("."))
 	return cmd.Flags().Changed("system") && !isProject && !hasDockerfile && checkNoModel(".") == nil
 }
 
-// isProgram tells a container or a process from a volume, a package or a mirror.
+// isProgram reports whether an instance runs a container or process, rather than being a volume, package or mirror.
 func isProgram(in api.Instance) bool {
 	return in.Container != types.Volume && in.Container != types.Package && in.Container != types.Mirror
 }
@@ -118,7 +117,7 @@ const (
 	jsonFormat  outputFormat = "json"
 )
 
-func formatFlag(cmd *cobra.Command, format *outputFormat) {
+func addFormatFlag(cmd *cobra.Command, format *outputFormat) {
 	cmd.Flags().StringVar((*string)(format), "format", string(tableFormat), "`FORMAT` of the output: table, or json with the same keys as Docker")
 	_ = cmd.RegisterFlagCompletionFunc("format", cobra.FixedCompletions([]string{"table", "json"}, cobra.ShellCompDirectiveNoFileComp))
 }
@@ -134,7 +133,7 @@ func (f outputFormat) check() error {
 	return usagef(hint, "--format cannot be %q", f)
 }
 
-// stopTimeoutFlag accepts Docker's -t, which scripts often have.
+// addStopTimeoutFlag accepts Docker's -t, which scripts often pass, and prints a note that it has no effect.
 func (c *console) stopTimeoutFlag(cmd *cobra.Command) {
 	const name = "stop-timeout"
 	cmd.Flags().UintP(name, "t", 0, "has no effect")

@@ -66,7 +66,7 @@ func (f *doctorFlags) run(ctx context.Context, c *console) error {
 	if err := f.check(); err != nil {
 		return err
 	}
-	_ = os.Setenv("QUIC_GO_DISABLE_RECEIVE_BUFFER_WARNING", "1") // that is one of the findings
+	_ = os.Setenv("QUIC_GO_DISABLE_RECEIVE_BUFFER_WARNING", "1") // doctor reports a small UDP buffer itself
 	o, err := f.examine(ctx, c)
 	if err = cmp.Or(err, ctx.Err()); err != nil {
 		return err
@@ -107,7 +107,7 @@ func (f *doctorFlags) check() error {
 	return nil
 }
 
-// peerAddress adds the default port.
+// peerAddress validates the value of --peer, and returns it as HOST:PORT, adding the default port if needed.
 func peerAddress(given string) (addr string, ok bool) {
 	host, port, err := net.SplitHostPort(given)
 	if err != nil {
@@ -118,7 +118,7 @@ func peerAddress(given string) (addr string, ok bool) {
 	return net.JoinHostPort(host, port), err == nil && number > 0 && host != "" && (notIP == nil || !strings.ContainsAny(host, ":/@, \t\n"))
 }
 
-// examine checks the login if there is one, unless a flag or a data directory shows that this machine is a node.
+// examine checks the user's login to a cluster, if there is one and this machine is not a node. Otherwise it checks this machine as a node.
 func (f *doctorFlags) examine(ctx context.Context, c *console) (doctor.Observed, error) {
 	cfg := c.clientConfig()
 	if f.data+f.config+f.bind+f.name == "" && (cfg.Node+cfg.Context != "" || !hasOwnNode()) {
@@ -155,10 +155,10 @@ func examineLogin(ctx context.Context, l *login.Login, further []string) doctor.
 	return o
 }
 
-// maxListedPeers is how many peers are listed with the checks that they pass.
+// maxListedPeers is the largest number of peers for which doctor also lists the checks that passed.
 const maxListedPeers = 5
 
-// renderFindings puts the worst last, where it stays on the screen. A remedy is never folded, so that it can be pasted.
+// renderFindings lists the worst findings last, so that they stay on the screen. Remedies are never wrapped, so that they can be pasted.
 func renderFindings(r doctor.Report, p painter, width int) string {
 	const statusWidth, codeWidth = 9, 15
 	pad := strings.Repeat(" ", statusWidth+codeWidth)

@@ -16,13 +16,13 @@ import (
 	"github.com/isonomia-mesh/isonomia/node/api"
 )
 
-const maxLogTail = 1 << 20 // bytes
+const maxLogTailBytes = 1 << 20 // bytes
 
 func (f *doctorFlags) writeBundle(ctx context.Context, c *console, o doctor.Observed) (err error) {
 	var h doctor.History
 	if n := o.Node; n != nil {
 		h.AgentLog, h.Events = agentLog(ctx, n), storedEvents(n.Dir)
-		h.KeeperLog, _ = fileTail(filepath.Join(n.Dir, "keeper.log")) // the bundle names what is missing
+		h.KeeperLog, _ = fileTail(filepath.Join(n.Dir, "keeper.log")) // ignore errors: the bundle lists the logs that are missing
 		h.ProxyLog, _ = fileTail(filepath.Join(n.Dir, "proxy.log"))
 	}
 	if f.log != "" {
@@ -48,7 +48,7 @@ func (f *doctorFlags) writeBundle(ctx context.Context, c *console, o doctor.Obse
 	return nil
 }
 
-// agentLog returns the end of the agent's standard error, if that goes to a file or to systemd.
+// agentLog returns the end of the agent's log, if its standard error goes to a file or to systemd's journal.
 func agentLog(ctx context.Context, n *doctor.Node) string {
 	if text, err := fileTail(fmt.Sprintf("/proc/%d/fd/2", n.Agent.PID)); err == nil || !n.Unit {
 		return text
@@ -59,7 +59,7 @@ func agentLog(ctx context.Context, n *doctor.Node) string {
 	return string(out)
 }
 
-// fileTail returns the last whole lines of a regular file. Reading a pipe or a terminal would take from its reader.
+// fileTail returns the last whole lines of a regular file. It refuses pipes and terminals, because reading would steal their reader's input.
 func fileTail(path string) (string, error) {
 	info, err := os.Stat(path)
 	if err != nil {
@@ -73,9 +73,9 @@ func fileTail(path string) (string, error) {
 		return "", err
 	}
 	defer file.Close()
-	b, err := io.ReadAll(io.NewSectionReader(file, max(0, info.Size()-maxLogTail), maxLogTail))
+	b, err := io.ReadAll(io.NewSectionReader(file, max(0, info.Size()-maxLogTailBytes), maxLogTailBytes))
 	text := string(b)
-	if info.Size() > maxLogTail {
+	if info.Size() > maxLogTailBytes {
 		_, text, _ = strings.Cut(text, "\n")
 	}
 	return text, err
@@ -93,7 +93,7 @@ func storedEvents(dir string) (events []api.Event) {
 	return events
 }
 
-// clusterEvents returns the events of all nodes, as far as they arrive in time.
+// clusterEvents returns the recent events of all nodes that arrive within doctor.Timeout.
 func clusterEvents(ctx context.Context, c *console, o doctor.Observed) (events []api.Event) {
 	client, err := c.client()
 	if o.Node != nil {

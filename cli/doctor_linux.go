@@ -14,20 +14,20 @@ import (
 	"github.com/isonomia-mesh/isonomia/node"
 )
 
-func hasOwnNode() bool { return holdsNode(node.DefaultDir()) }
+func hasOwnNode() bool { return isNodeDataDir(node.DefaultDir()) }
 
-func holdsNode(dir string) bool {
+func isNodeDataDir(dir string) bool {
 	_, err := os.Stat(filepath.Join(dir, "node.key"))
 	return err == nil
 }
 
-// examineNode takes the settings from the doctor's flags, then from those of a running agent, then from the file.
+// examineNode checks this machine as a node. Its settings come from doctor's flags, then the running agent's flags, then the configuration file.
 func (f *doctorFlags) examineNode(ctx context.Context, c *console) (doctor.Observed, error) {
 	dir, err := f.dataDir(c)
 	if err != nil {
 		return doctor.Observed{}, err
 	}
-	agent, given := flagsOf(node.FindAgent(dir))
+	agent, given := parseAgentFlags(node.FindAgent(dir))
 	agent.config = cmp.Or(f.config, agent.config)
 	cfg, unreadable := agent.nodeConfig(given)
 	cfg.Dir, cfg.Bind, cfg.Name = dir, cmp.Or(f.bind, cfg.Bind), cmp.Or(f.name, cfg.Name)
@@ -39,15 +39,15 @@ func (f *doctorFlags) examineNode(ctx context.Context, c *console) (doctor.Obser
 func (f *doctorFlags) dataDir(c *console) (string, error) {
 	dir := f.data
 	if dir == "" && f.config != "" {
-		cfg, _ := node.LoadConfig(f.config) // an error becomes a finding later
+		cfg, _ := node.LoadConfig(f.config) // an error is reported as a finding later
 		dir = cfg.Dir
 	}
 	if dir != "" {
 		return filepath.Abs(dir)
 	}
 	named := cmp.Or(c.node, c.getenv("ISONOMIA_NODE"))
-	if named == "" { // a stopped agent has no socket
-		if !hasOwnNode() && holdsNode(locate.SystemDataDir) {
+	if named == "" { // look for the node's key, because a stopped agent has no socket
+		if !hasOwnNode() && isNodeDataDir(locate.SystemDataDir) {
 			return locate.SystemDataDir, nil
 		}
 		return node.DefaultDir(), nil
@@ -62,14 +62,14 @@ func (f *doctorFlags) dataDir(c *console) (string, error) {
 	return filepath.Abs(filepath.Dir(socket))
 }
 
-// flagsOf parses the command line of an agent. Without a process, no flag is given.
-func flagsOf(p doctor.Process) (f *agentFlags, given func(string) bool) {
+// parseAgentFlags parses the command line of a running agent. If no agent runs, given reports false for every flag.
+func parseAgentFlags(p doctor.Process) (f *agentFlags, given func(string) bool) {
 	f, cmd := &agentFlags{}, &cobra.Command{FParseErrWhitelist: cobra.FParseErrWhitelist{UnknownFlags: true}}
 	f.register(cmd)
-	if p.WorkDir == "" { // none runs, or another user's, whose file this one may not read
+	if p.WorkDir == "" { // no agent runs, or it belongs to another user, whose configuration file may be unreadable
 		f.bind, p.Args = "", nil
 	}
-	_ = cmd.ParseFlags(p.Args) // the agent has accepted them
+	_ = cmd.ParseFlags(p.Args) // the running agent has already accepted these flags
 	if f.config != "" && !filepath.IsAbs(f.config) {
 		f.config = filepath.Join(p.WorkDir, f.config)
 	}

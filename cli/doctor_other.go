@@ -11,5 +11,5 @@ import (
 func hasOwnNode() bool { return false }
 
 func (*doctorFlags) examineNode(context.Context, *console) (doctor.Observed, error) {
-	return doctor.Observed{}, needsLinux("checking a node", "on this operating system, the command can only check a login: see isonomia login")
+	return doctor.Observed{}, needsLinuxError("checking a node", "on this operating system, the command can only check a login: see isonomia login")
 }

@@ -11,7 +11,7 @@ import (
 )
 
 func newDocumentCommand(c *console) *cobra.Command {
-	d := &describer{console: c}
+	d := &systemDescriber{console: c}
 	cmd := &cobra.Command{
 		Use:   "document [DIR]",
 		Short: "Write an HTML page that documents a project's services",
@@ -23,7 +23,7 @@ func newDocumentCommand(c *console) *cobra.Command {
 		Args:              oneOrNone,
 		ValidArgsFunction: completeDirectory,
 		RunE: func(cmd *cobra.Command, args []string) error {
-			if err := d.needsFile("services.html"); err != nil {
+			if err := d.refuseTerminalOutput("services.html"); err != nil {
 				return err
 			}
 			return d.run(cmd, args, func(_ context.Context, g api.Graph) (string, error) {
@@ -35,6 +35,6 @@ func newDocumentCommand(c *console) *cobra.Command {
 			})
 		},
 	}
-	d.flags(cmd)
+	d.addFlags(cmd)
 	return cmd
 }

@@ -25,8 +25,8 @@ func newDownCommand(c *console) *cobra.Command {
 		Example:           "  isonomia down\n  isonomia down worker\n  isonomia down --volumes --yes --system staging",
 		ValidArgsFunction: completeServices(c),
 		RunE: func(cmd *cobra.Command, args []string) error {
-			op.req.Services = clusterNames(args)
-			op.asksOnlyIfItCan = cmd.Flags().Changed("system") // else a script in a wrong directory would take the default system down
+			op.req.Services = clusterServiceNames(args)
+			op.asksOnlyIfItCan = cmd.Flags().Changed("system") // otherwise a script in the wrong directory would take the default system down
 			if op.deleteState && op.noWait {
 				return usagef("use only one of the two flags", "--volumes cannot be combined with --no-wait, because the command has to wait until the services have stopped")
 			}
@@ -48,7 +48,7 @@ func newDownCommand(c *console) *cobra.Command {
 	return cmd
 }
 
-// takeDown is execute, but as in Docker it is no error if nothing runs.
+// takeDown undeploys the system. As in Docker, it is not an error if nothing is running.
 func (op *operation) takeDown(ctx context.Context) error {
 	status, err := op.client.Status(ctx, op.req.System, false)
 	switch {
@@ -59,16 +59,16 @@ func (op *operation) takeDown(ctx context.Context) error {
 	case op.deleteState && status.Generation > 0:
 		return op.deleteKeptData(ctx, label.Set{Services: status.Labels})
 	}
-	return op.nothingRuns(status)
+	return op.reportNothingRuns(status)
 }
 
-// nothingRuns ends a command that has no service to act on.
-func (op *operation) nothingRuns(status api.Status) error {
+// reportNothingRuns prints the successful result of a command that found no service to act on.
+func (op *operation) reportNothingRuns(status api.Status) error {
 	op.sayf("Nothing runs as system %s.", op.req.System)
 	return op.result(api.DeployReply{System: op.req.System, Generation: status.Generation, Unchanged: true}, "", "")
 }
 
-// deleteKeptData is down --volumes for a system that is already down.
+// deleteKeptData implements "down --volumes" for a system that is already undeployed.
 func (op *operation) deleteKeptData(ctx context.Context, labels label.Set) error {
 	req := api.GCRequest{System: op.req.System, DryRun: true}
 	gc, err := op.client.GC(ctx, req)

@@ -60,7 +60,8 @@ func newDrillCommand(c *console) *cobra.Command {
 	return cmd
 }
 
-// backUpForDrill fails if any part does, for the drill could then pass on an older backup.
+// backUpForDrill makes a fresh backup for a restore drill. Any partial failure is an error, because the drill could otherwise pass on an older
+// backup.
 func (c *console) backUpForDrill(ctx context.Context, client *api.Client, req api.DrillRequest) error {
 	c.sayf("  making a backup")
 	report, err := client.RunBackupTask(ctx, api.BackupRun, api.BackupRequest{System: req.System, Name: req.Remote})
@@ -75,7 +76,7 @@ func (c *console) backUpForDrill(ctx context.Context, client *api.Client, req ap
 	return nil
 }
 
-// followDrill prints each step, and now and then how far a long one is.
+// followDrill runs a restore drill, and prints each step, with periodic progress for long steps.
 func (c *console) followDrill(ctx context.Context, client *api.Client, req api.DrillRequest) (result api.Drill, _ error) {
 	step, shown := "", time.Time{}
 	for ev, err := range client.Drill(ctx, req) {
@@ -89,7 +90,7 @@ func (c *console) followDrill(ctx context.Context, client *api.Client, req api.D
 		case ev.Step != step:
 			step, shown = ev.Step, time.Now()
 			c.sayf("  %s", oneLine(step))
-		case ev.Total > 0 && time.Since(shown) >= progressEvery:
+		case ev.Total > 0 && time.Since(shown) >= progressInterval:
 			shown = time.Now()
 			c.sayf("  %s: %s of %s", oneLine(step), byteSize(ev.Done), byteSize(ev.Total))
 		}

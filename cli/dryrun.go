@@ -14,12 +14,12 @@ func dryRunFlag(cmd *cobra.Command, dryRun *bool) {
 	cmd.Flags().BoolVar(dryRun, "dry-run", false, "only show what would happen")
 }
 
-// showDryRun shows the plan of each request; under --json as a list.
+// showDryRun prints the plan of each request without executing it. With --json, it prints the plans as one list.
 func showDryRun[R any](ctx context.Context, c *console, planOf func(context.Context, R) (api.ActionPlan, error), requests ...R) error {
 	var plans []api.ActionPlan
 	for _, req := range requests {
 		plan, err := planOf(ctx, req)
-		if hasNoPlans(err) {
+		if isPlanUnsupported(err) {
 			return withHint(err, "nothing was done; --dry-run needs an agent of this release, so upgrade the node")
 		}
 		if err != nil {
@@ -30,7 +30,7 @@ func showDryRun[R any](ctx context.Context, c *console, planOf func(context.Cont
 	if c.json {
 		return printList(c, plans)
 	}
-	c.sayTarget()
+	c.printTarget()
 	for _, plan := range plans {
 		fmt.Fprintln(c.out, renderActionPlan(plan, c.paint(), c.wrapWidth()))
 	}
@@ -40,7 +40,7 @@ func showDryRun[R any](ctx context.Context, c *console, planOf func(context.Cont
 
 const dryRunNote = "Nothing was changed (--dry-run)."
 
-// showPlanOnly is the dry run of an operation.
+// showPlanOnly implements --dry-run for an operation: it prints the plan, and changes nothing.
 func (op *operation) showPlanOnly(ctx context.Context) error {
 	plan, err := op.client.Plan(ctx, op.req)
 	if err != nil {
@@ -49,7 +49,7 @@ func (op *operation) showPlanOnly(ctx context.Context) error {
 	if op.json {
 		return op.printJSON(plan)
 	}
-	op.sayContext()
+	op.printContext()
 	fmt.Fprintln(op.out, renderPlan(plan, op.paint(), op.wrapWidth()))
 	op.sayf(dryRunNote)
 	return nil

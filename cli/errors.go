@@ -63,7 +63,7 @@ func (c *console) fail(err error) int {
 }
 
 func (c *console) failJSON(e *api.Error, failed *client.ServiceError) {
-	e = c.hintedError(e)
+	e = c.adaptErrorHints(e)
 	body := map[string]any{"error": e}
 	if failed != nil {
 		body["error"] = struct {
@@ -75,7 +75,7 @@ func (c *console) failJSON(e *api.Error, failed *client.ServiceError) {
 }
 
 func (c *console) failText(e *api.Error, failed *client.ServiceError) {
-	e = c.hintedError(e)
+	e = c.adaptErrorHints(e)
 	paint := painter{c.colorErr}
 	if len(e.Diagnostics) > 0 { // each has its own position and hint
 		fmt.Fprintf(c.err, "%s the model has %s\n", paint.red("isonomia:"), count(len(e.Diagnostics), "problem"))

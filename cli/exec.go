@@ -63,12 +63,12 @@ func commandFlags(cmd *cobra.Command, req *api.ExecRequest) {
 		flags.Bool("rm", false, "has no effect: a one-off instance is always removed when its command exits")
 		flags.Bool("no-deps", false, "has no effect: run starts no other service")
 	}
-	flags.VisitAll(func(f *pflag.Flag) { f.Annotations = map[string][]string{onlyBeforeCommand: {}} })
+	flags.VisitAll(func(f *pflag.Flag) { f.Annotations = map[string][]string{annotationOnlyBeforeCommand: {}} })
 	cmd.Flags().AddFlagSet(flags)
 	if cmd.Annotations == nil {
 		cmd.Annotations = map[string]string{}
 	}
-	cmd.Annotations[takesCommand] = "true"
+	cmd.Annotations[annotationTakesCommand] = "true"
 }
 
 // withValues gives each lone name its value here, and leaves it out if it has none.
@@ -120,10 +120,10 @@ func (c *console) execSurely(cmd *cobra.Command, req api.ExecRequest) error {
 func (c *console) attach(cmd *cobra.Command, req *api.ExecRequest, run func(api.ExecStreams) (int, error)) error {
 	streams := api.ExecStreams{In: c.in, Out: c.out, Errors: c.err}
 	req.Env = c.withValues(req.Env)
-	if !isSet(cmd, "interactive") {
+	if !isBoolFlagSet(cmd, "interactive") {
 		streams.In = strings.NewReader("")
 	}
-	wantsTerminal := isSet(cmd, "interactive") && isSet(cmd, "tty") && !isSet(cmd, "no-tty")
+	wantsTerminal := isBoolFlagSet(cmd, "interactive") && isBoolFlagSet(cmd, "tty") && !isBoolFlagSet(cmd, "no-tty")
 	if _, onTerminal := terminal(c.screen); onTerminal && c.canAsk && wantsTerminal { // a dumb one, too
 		in := int(os.Stdin.Fd())
 		before, err := term.MakeRaw(in)

@@ -91,7 +91,7 @@ func (g *collection) run(ctx context.Context) error {
 		}
 		g.req.Planned = &api.GC{States: found.States, Snapshots: found.Snapshots, Unreached: []string{}, Packages: []api.CollectedPackages{}}
 	}
-	deleted, err := toItsEnd[api.GC](ctx, client, api.StepGC, g.req)
+	deleted, err := runOnNode[api.GC](ctx, client, api.StepGC, g.req)
 	if err != nil {
 		return err
 	}

@@ -23,24 +23,24 @@ const (
 	formatSVG     = "svg"
 	formatPNG     = "png"
 
-	byDependency = "dependency"
-	byMachine    = "machine"
-	byGroup      = "group"
+	viewByDependency = "dependency"
+	viewByMachine    = "machine"
+	viewByGroup      = "group"
 )
 
 var (
-	pictureFormats = []string{formatDot, formatMermaid, formatSVG, formatPNG}
-	pictureViews   = []string{byDependency, byMachine, byGroup}
+	graphFormats = []string{formatDot, formatMermaid, formatSVG, formatPNG}
+	graphViews   = []string{viewByDependency, viewByMachine, viewByGroup}
 )
 
-// picture has the flags of isonomia graph.
-type picture struct {
-	describer
+// graphCommand holds the flags of "isonomia graph".
+type graphCommand struct {
+	systemDescriber
 	format, by, group string
 }
 
 func newGraphCommand(c *console) *cobra.Command {
-	p := &picture{describer: describer{console: c}}
+	p := &graphCommand{systemDescriber: systemDescriber{console: c}}
 	cmd := &cobra.Command{
 		Use:   "graph [DIR]",
 		Short: "Draw a diagram of services and their dependencies",
@@ -59,37 +59,37 @@ func newGraphCommand(c *console) *cobra.Command {
 			return p.run(cmd, args, p.draw)
 		},
 	}
-	p.flags(cmd)
+	p.addFlags(cmd)
 	cmd.Flags().StringVar(&p.format, "format", "", "`FORMAT`: dot, mermaid, svg or png (default: from the extension of the output file, or else dot)")
-	cmd.Flags().StringVar(&p.by, "by", byDependency, "`VIEW` to draw: dependency, machine or group")
+	cmd.Flags().StringVar(&p.by, "by", viewByDependency, "`VIEW` to draw: dependency, machine or group")
 	cmd.Flags().StringVar(&p.group, "group", "", "draw only the services of this `GROUP`, and the services that are connected to them")
-	_ = cmd.RegisterFlagCompletionFunc("format", cobra.FixedCompletions(pictureFormats, cobra.ShellCompDirectiveNoFileComp))
-	_ = cmd.RegisterFlagCompletionFunc("by", cobra.FixedCompletions(pictureViews, cobra.ShellCompDirectiveNoFileComp))
+	_ = cmd.RegisterFlagCompletionFunc("format", cobra.FixedCompletions(graphFormats, cobra.ShellCompDirectiveNoFileComp))
+	_ = cmd.RegisterFlagCompletionFunc("by", cobra.FixedCompletions(graphViews, cobra.ShellCompDirectiveNoFileComp))
 	_ = cmd.RegisterFlagCompletionFunc("group", cobra.NoFileCompletions)
 	return cmd
 }
 
-// check settles the format, and refuses flags that do not go together.
-func (p *picture) check() error {
+// check derives the format from the output file's extension if needed, and rejects invalid combinations of flags.
+func (p *graphCommand) check() error {
 	byExtension := map[string]string{"": formatDot, ".dot": formatDot, ".gv": formatDot, ".mmd": formatMermaid, ".mermaid": formatMermaid, ".svg": formatSVG, ".png": formatPNG}
 	p.format = cmp.Or(p.format, byExtension[strings.ToLower(filepath.Ext(p.output))])
-	formats := "--format is one of " + strings.Join(pictureFormats, ", ")
+	formats := "--format is one of " + strings.Join(graphFormats, ", ")
 	switch {
 	case p.format == "":
 		return usagef(formats, "the file name %q does not tell the format of the diagram", p.output)
-	case !slices.Contains(pictureFormats, p.format):
+	case !slices.Contains(graphFormats, p.format):
 		return usagef(formats, "there is no format %q", p.format)
-	case !slices.Contains(pictureViews, p.by):
-		return usagef("--by is one of "+strings.Join(pictureViews, ", "), "there is no view %q", p.by)
-	case p.group != "" && p.by != byDependency:
+	case !slices.Contains(graphViews, p.by):
+		return usagef("--by is one of "+strings.Join(graphViews, ", "), "there is no view %q", p.by)
+	case p.group != "" && p.by != viewByDependency:
 		return usagef("use only one of the two flags", "--group cannot be combined with --by %s", p.by)
 	case p.format == formatPNG:
-		return p.needsFile("graph.png")
+		return p.refuseTerminalOutput("graph.png")
 	}
 	return nil
 }
 
-func (p *picture) draw(ctx context.Context, g api.Graph) (string, error) {
+func (p *graphCommand) draw(ctx context.Context, g api.Graph) (string, error) {
 	d, err := p.view(g)
 	if err != nil {
 		return "", err
@@ -107,11 +107,11 @@ func (p *picture) draw(ctx context.Context, g api.Graph) (string, error) {
 	return runDot(ctx, d.Dot(), p.format)
 }
 
-func (p *picture) view(g api.Graph) (diagram.Diagram, error) {
+func (p *graphCommand) view(g api.Graph) (diagram.Diagram, error) {
 	switch {
-	case p.by == byMachine:
+	case p.by == viewByMachine:
 		return diagram.ByMachine(g), nil
-	case p.by == byGroup:
+	case p.by == viewByGroup:
 		return diagram.ByGroup(g), nil
 	case p.group == "":
 		return diagram.ByDependency(g), nil
@@ -131,7 +131,7 @@ func (p *picture) view(g api.Graph) (diagram.Diagram, error) {
 		Hint: "its groups: " + cmp.Or(strings.Join(slices.Compact(groups), ", "), "none")}
 }
 
-// runDot has the installed Graphviz draw a diagram.
+// runDot renders a diagram with the dot program of Graphviz.
 func runDot(ctx context.Context, source, format string) (string, error) {
 	const without = "--format mermaid and the document command work without Graphviz"
 	var said bytes.Buffer

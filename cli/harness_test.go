@@ -17,6 +17,7 @@ import (
 
 	"github.com/google/go-cmp/cmp"
 
+	"github.com/isonomia-mesh/isonomia/internal/testkit"
 	"github.com/isonomia-mesh/isonomia/node/api"
 )
 
@@ -166,11 +167,4 @@ func (o outcome) want(t *testing.T, code int) {
 	}
 }
 
-func wantContains(t *testing.T, text string, parts ...string) {
-	t.Helper()
-	for _, part := range parts {
-		if !strings.Contains(text, part) {
-			t.Errorf("does not contain %q:\n%s", part, text)
-		}
-	}
-}
+var wantContains = testkit.Contains

@@ -47,7 +47,7 @@ func TestErrorsNameTheirSystem(t *testing.T) {
 	wantContains(t, invoke(t, n, []string{"status"}).err, "See isonomia status.")
 
 	const quote = "a.hcl:1: error: no secret\n  1 | # isonomia deploy\n  hint: "
-	got := (&console{system: "shop"}).hintedError(&api.Error{Diagnostics: []string{quote + "Set it: isonomia secret\n  set key\n"}})
+	got := (&console{system: "shop"}).adaptErrorHints(&api.Error{Diagnostics: []string{quote + "Set it: isonomia secret\n  set key\n"}})
 	wantContains(t, got.Diagnostics[0], quote+"Set it: isonomia secret set --system shop key")
 }
 
@@ -85,9 +85,7 @@ func eachText(t *testing.T, visit func(at token.Position, text string, within []
 			continue
 		}
 		file, err := parser.ParseFile(files, path, nil, parser.SkipObjectResolution)
-		if err != nil {
-			t.Fatal(err)
-		}
+		testkit.Check(t, err)
 		ast.PreorderStack(file, nil, func(n ast.Node, stack []ast.Node) bool {
 			if literal, ok := n.(*ast.BasicLit); ok && strings.Contains(literal.Value, "isonomia ") {
 				var within []string

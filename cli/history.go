@@ -49,7 +49,7 @@ func (c *console) showHistory(ctx context.Context, query api.HistoryQuery) error
 	case c.json:
 		return printList(c, entries)
 	case len(entries) == 0:
-		fmt.Fprint(c.out, c.nothing("System "+query.System+" has no history: nothing was deployed yet.\n"))
+		fmt.Fprint(c.out, c.emptyListMessage("System "+query.System+" has no history: nothing was deployed yet.\n"))
 		return nil
 	}
 	text := renderHistory(entries, c.now(), c.paint(), c.wrapWidth())

@@ -12,8 +12,8 @@ import (
 	"github.com/isonomia-mesh/isonomia/node/api"
 )
 
-// projectDiff returns the lines of the Compose files and variables that a generation changed. It is empty if the cluster lacks
-// the files of either generation, or if the person may not read them.
+// projectDiff returns a diff of the Compose files and variables between a generation and the one before. It is empty if the cluster lacks the files
+// of either, and only a notice if the user may not read them.
 func (c *console) projectDiff(ctx context.Context, system string, e api.HistoryEntry) string {
 	client, err := c.client()
 	if err != nil || e.Generation < 2 || e.Kind == api.KindUndeploy {
@@ -60,7 +60,7 @@ func renderProjectDiff(before, after *api.Project, p painter) string {
 				text = p.red(text)
 			case strings.HasPrefix(text, "@"):
 				text = p.dim(text)
-			case text == "" || strings.HasPrefix(text, `\`): // "No newline at end of file"
+			case text == "" || strings.HasPrefix(text, `\`): // skips diff's "No newline at end of file" marker
 				continue
 			}
 			b.WriteString("  " + text + "\n")

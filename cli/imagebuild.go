@@ -18,14 +18,14 @@ import (
 	"github.com/isonomia-mesh/isonomia/node/client"
 )
 
-// imageBuild is an image of a model that this machine builds.
+// imageBuild is a service's image that is built on this machine.
 type imageBuild struct {
 	svc   *config.Service
 	pkg   *config.Package
 	build *compose.Build
 }
 
-// imageBuilds returns the builds of a Compose project, or those of the Dockerfiles that a model names as images.
+// imageBuilds returns the images to build: those of a Compose project's build sections, or the Dockerfiles that an HCL model names as images.
 func (op *operation) imageBuilds(m *client.Model) (all []imageBuild) {
 	for _, svc := range m.Config.Services {
 		for i, pkg := range svc.Packages {
@@ -45,14 +45,14 @@ func (op *operation) imageBuilds(m *client.Model) (all []imageBuild) {
 	return all
 }
 
-// buildImages saves the images that this machine builds, and points the model's packages to them. Call remove also after an error.
+// buildImages builds images into temporary archives, and points the model's packages to them. Call remove afterwards, even after an error.
 func (op *operation) buildImages(ctx context.Context, m *client.Model) (remove func(), err error) {
 	all := op.imageBuilds(m)
 	if len(all) == 0 {
 		return func() {}, nil
 	}
 	if i := slices.IndexFunc(all, func(b imageBuild) bool { return b.build.Context != "" }); i >= 0 && op.options.noBuild {
-		return func() {}, all[i].failed(errors.New("the service has no deployed image, and --no-build forbids building one"), "leave out --no-build")
+		return func() {}, all[i].buildError(errors.New("the service has no deployed image, and --no-build forbids building one"), "leave out --no-build")
 	}
 	dir, err := os.MkdirTemp(bigtemp.Dir(), "isonomia-images-")
 	if err != nil {
@@ -68,9 +68,9 @@ func (op *operation) saveImages(ctx context.Context, all []imageBuild, dir strin
 	}
 	builder, err := compose.FindBuilder(ctx, op.getenv(compose.BuilderVariable))
 	if err != nil {
-		return cmp.Or(ctx.Err(), all[0].failed(err, "install an image builder (apt install buildah), or specify one in "+compose.BuilderVariable))
+		return cmp.Or(ctx.Err(), all[0].buildError(err, "install an image builder (apt install buildah), or specify one in "+compose.BuilderVariable))
 	}
-	saved := map[[2]string]string{} // archives by platform and location: services may share an image
+	saved := map[[2]string]string{} // archive paths by platform and location, because services may share an image
 	for _, b := range all {
 		platform, err := source.ImageSystem(b.svc, *b.pkg, members.Members)
 		if err != nil && op.compose.model != nil {
@@ -84,7 +84,7 @@ func (op *operation) saveImages(ctx context.Context, all []imageBuild, dir strin
 			saved[key] = filepath.Join(dir, filepath.Base(platform)+"-"+b.svc.Name+".image.tar")
 			op.sayf("Making the image of %s with %s.", b.svc.Name, filepath.Base(string(builder)))
 			if err := builder.Make(ctx, b.build, compose.BuildOptions{Platform: platform, Archive: saved[key], NoCache: op.rebuild, Output: op.err}); err != nil {
-				return cmp.Or(ctx.Err(), b.failed(err, "see the output of the image builder above"))
+				return cmp.Or(ctx.Err(), b.buildError(err, "see the output of the image builder above"))
 			}
 		}
 		b.pkg.Location = saved[key]
@@ -92,6 +92,6 @@ func (op *operation) saveImages(ctx context.Context, all []imageBuild, dir strin
 	return nil
 }
 
-func (b imageBuild) failed(err error, hint string) error {
+func (b imageBuild) buildError(err error, hint string) error {
 	return &api.Error{Code: api.CodeBuildFailed, Where: config.Line(b.pkg.Range), Message: fmt.Sprintf("image of service %q: %v", b.svc.Name, err), Hint: hint}
 }

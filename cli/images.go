@@ -43,7 +43,7 @@ func newImagesCommand(c *console) *cobra.Command {
 			if err != nil {
 				return err
 			}
-			if named := clusterNames(args); len(named) > 0 {
+			if named := clusterServiceNames(args); len(named) > 0 {
 				rows = slices.DeleteFunc(rows, func(row api.ServiceImage) bool { return !slices.Contains(named, row.Service) })
 			}
 			if !o.noCheck && !o.quiet && o.format == tableFormat {
@@ -54,7 +54,7 @@ func newImagesCommand(c *console) *cobra.Command {
 	}
 	systemFlag(cmd, &o.system)
 	c.dockerFlags(cmd)
-	formatFlag(cmd, &o.format)
+	addFormatFlag(cmd, &o.format)
 	insecureFlag(cmd, &o.insecure)
 	cmd.Flags().BoolVarP(&o.quiet, "quiet", "q", false, "print only the digests")
 	cmd.Flags().BoolVar(&o.noCheck, "no-check", false, "do not check the registries for newer images")
@@ -137,12 +137,12 @@ func (c *console) renderImages(rows []api.ServiceImage) string {
 		text += "\n"
 	}
 	if moved {
-		text += c.hinted("To deploy the image that a tag now points to: isonomia up --pull always SERVICE\n")
+		text += c.adaptHint("To deploy the image that a tag now points to: isonomia up --pull always SERVICE\n")
 	}
 	if newer {
 		text += "To switch to a newer tag or digest, write it into the Compose file and deploy again.\n"
 	}
-	return text + c.hinted(renderWarnings(failures, p, width))
+	return text + c.adaptHint(renderWarnings(failures, p, width))
 }
 
 func describeUpdate(row api.ServiceImage, p painter) cell {

@@ -22,8 +22,8 @@ import (
 	"github.com/isonomia-mesh/isonomia/node/api"
 )
 
-// importReport is the file beside an imported model that has the notes.
-const importReport = "IMPORT.txt"
+// importReportFile is written next to a model imported from Disnix, and holds the notes about the conversion.
+const importReportFile = "IMPORT.txt"
 
 func newImportCommand(c *console) *cobra.Command {
 	cmd := &cobra.Command{
@@ -56,17 +56,17 @@ func newImportDisnixCommand(c *console) *cobra.Command {
 			if err != nil {
 				return err
 			}
-			if err := pack.Appear(filepath.Clean(dir), func(work string) error { return writeImported(work, m) }); err != nil {
+			if err := pack.Appear(filepath.Clean(dir), func(work string) error { return writeImportedModel(work, m) }); err != nil {
 				return err
 			}
 			if _, diags := config.ParseKnown(state.Source{Files: m.Files}); diags.HasErrors() {
 				return &api.Error{Code: api.CodeInvalidModel, Message: fmt.Sprintf("the model is written to %s, but needs a correction: %v", dir, diags),
-					Hint: fmt.Sprintf("Read %s in that directory. isonomia config check shows where the mistakes are.", importReport)}
+					Hint: fmt.Sprintf("Read %s in that directory. isonomia config check shows where the mistakes are.", importReportFile)}
 			}
 			if c.json {
 				return c.printJSON(map[string]any{"directory": dir, "notes": m.Notes})
 			}
-			_, err = fmt.Fprintf(c.out, "%s\nWrote the model to %s, and saved this list there as %s.\n", m.Report(), dir, importReport)
+			_, err = fmt.Fprintf(c.out, "%s\nWrote the model to %s, and saved this list there as %s.\n", m.Report(), dir, importReportFile)
 			return err
 		},
 	}
@@ -96,8 +96,8 @@ func convertManifest(manifest, idsFile string) (m disnix.Model, err error) {
 	return m, nil
 }
 
-func writeImported(dir string, m disnix.Model) error {
-	err := durable.WriteFile(filepath.Join(dir, importReport), []byte(m.Report()), 0o644)
+func writeImportedModel(dir string, m disnix.Model) error {
+	err := durable.WriteFile(filepath.Join(dir, importReportFile), []byte(m.Report()), 0o644)
 	for name, text := range m.Files {
 		err = errors.Join(err, durable.WriteFile(filepath.Join(dir, name), text, 0o644))
 	}
@@ -107,7 +107,7 @@ func writeImported(dir string, m disnix.Model) error {
 // importedSnapshots is the result of isonomia import dysnomia.
 type importedSnapshots struct {
 	Imported []importedSnapshot `json:"imported"`
-	LeftOut  []string           `json:"left_out"` // components
+	LeftOut  []string           `json:"left_out"` // the Dysnomia components that were not imported
 }
 
 type importedSnapshot struct {
@@ -168,7 +168,7 @@ func newImportDysnomiaCommand(c *console) *cobra.Command {
 	return cmd
 }
 
-// chooseSnapshots returns the snapshots to import and their archives, by service. It checks all before any is sent.
+// chooseSnapshots returns the Dysnomia snapshots to import and their archives, by service. It validates all of them before any is uploaded.
 func chooseSnapshots(all map[string][]disnix.Snapshot, status api.Status, args []string) (map[string]disnix.Snapshot, map[string]disnix.Archive, error) {
 	typeOf := map[string]string{}
 	for _, in := range status.Instances {

@@ -34,7 +34,7 @@ func newIngressCommand(c *console) *cobra.Command {
 		case c.json:
 			return printList(c, all)
 		case len(all) == 0:
-			fmt.Fprint(c.out, c.nothing("Nothing is published. To publish a host, add x-isonomia: {ingress: shop.example.org} to a Compose service, or "+
+			fmt.Fprint(c.out, c.emptyListMessage("Nothing is published. To publish a host, add x-isonomia: {ingress: shop.example.org} to a Compose service, or "+
 				"ingress \"shop.example.org\" { service = \"web\" } to an HCL model.\n"))
 			return nil
 		}
@@ -119,7 +119,7 @@ func renderIngress(in api.Ingress, p painter, width int) string {
 		addPathRows(&paths, path, p)
 	}
 	about := fmt.Sprintf("  System %s, served by %s.\n", oneLine(in.System), oneLine(cmp.Or(strings.Join(serving, ", "), "no node")))
-	return hosts.render(width) + about + renderWays(in) + paths.render(width) + renderWarnings(warnings, p, width)
+	return hosts.render(width) + about + renderFloatingAndDNS(in) + paths.render(width) + renderWarnings(warnings, p, width)
 }
 
 func certificateCell(c api.Certificate, p painter) cell {
@@ -178,7 +178,7 @@ func pathRules(path api.IngressPath) string {
 	return strings.Join(rules, "; ")
 }
 
-// renderIngressChanges returns a paragraph of a plan or of a generation; "" without changes.
+// renderIngressChanges lists the ingress changes of a plan or a generation, or returns "" if there are none.
 func renderIngressChanges(changes []api.IngressChange, p painter, width int) string {
 	if len(changes) == 0 {
 		return ""
@@ -192,7 +192,7 @@ func renderIngressChanges(changes []api.IngressChange, p painter, width int) str
 	return "\n" + t.render(width)
 }
 
-// renderURLs returns a line for each of a system's first URLs.
+// renderURLs returns a "Published at" line for each of a system's first ten URLs.
 func renderURLs(s api.Status, p painter) string {
 	const most = 10
 	var b strings.Builder

@@ -16,7 +16,7 @@ import (
 	"github.com/isonomia-mesh/isonomia/node/api"
 )
 
-const accessLogPoll = 500 * time.Millisecond
+const accessLogPollInterval = 500 * time.Millisecond
 
 func newAccessLogCommand(c *console) *cobra.Command {
 	var query api.AccessLogQuery
@@ -85,7 +85,7 @@ func (c *console) showAccessLog(ctx context.Context, query api.AccessLogQuery, f
 			return nil
 		}
 		told, query.After, query.Tail = log.Missing, log.Cursor, -1
-		wait.For(ctx, accessLogPoll)
+		wait.For(ctx, accessLogPollInterval)
 	}
 }
 
@@ -93,30 +93,30 @@ func (c *console) showAccessEntry(e api.AccessEntry) error {
 	if c.json {
 		return c.printLine(e)
 	}
-	_, err := fmt.Fprintln(c.out, c.paint().dim(c.clock(e.At)), accessLine(e, c.paint()))
+	_, err := fmt.Fprintln(c.out, c.paint().dim(c.clock(e.At)), formatAccessLogLine(e, c.paint()))
 	return err
 }
 
-func accessLine(e api.AccessEntry, p painter) string {
+func formatAccessLogLine(e api.AccessEntry, p painter) string {
 	paint := p.green
 	if e.Status >= http.StatusInternalServerError {
 		paint = p.red
 	} else if e.Status >= http.StatusBadRequest {
 		paint = p.yellow
 	}
-	line := fmt.Sprintf("%s %s %s %s %s in=%d out=%d %.1fms", p.cyan(logField(e.Node)), logField(e.Client), paint(strconv.Itoa(e.Status)),
-		logField(e.Method), logField(e.Host+e.Path), e.RequestBytes, e.ResponseBytes, 1000*e.Seconds)
+	line := fmt.Sprintf("%s %s %s %s %s in=%d out=%d %.1fms", p.cyan(escapeLogField(e.Node)), escapeLogField(e.Client), paint(strconv.Itoa(e.Status)),
+		escapeLogField(e.Method), escapeLogField(e.Host+e.Path), e.RequestBytes, e.ResponseBytes, 1000*e.Seconds)
 	if e.Upstream != "" {
-		line += " " + logField(e.Service+"@"+e.Upstream)
+		line += " " + escapeLogField(e.Service+"@"+e.Upstream)
 	}
 	if e.Failure != "" {
-		line += " " + p.yellow(logField(e.Failure))
+		line += " " + p.yellow(escapeLogField(e.Failure))
 	}
 	return line
 }
 
-// logField escapes a stranger's text, so that it can neither drive a terminal nor forge a field or a line.
-func logField(text string) string {
+// escapeLogField escapes text from an HTTP client, so that it cannot control the terminal, or forge a field or line of the access log.
+func escapeLogField(text string) string {
 	quoted := strconv.QuoteToASCII(text)
 	return strings.ReplaceAll(quoted[1:len(quoted)-1], " ", `\x20`)
 }

@@ -24,7 +24,7 @@ import (
 type initResult struct {
 	scaffold.Guess
 	Written []string `json:"written"`
-	Next    []string `json:"next"` // commands
+	Next    []string `json:"next"` // the commands that the user should run next
 }
 
 type initFlags struct {
@@ -47,7 +47,7 @@ func (f *initFlags) register(cmd *cobra.Command) {
 	}
 }
 
-func (f *initFlags) complete(cmd *cobra.Command) error {
+func (f *initFlags) validate(cmd *cobra.Command) error {
 	switch f.Database = f.database != ""; {
 	case f.Database && f.database != "postgresql" && f.database != "postgres":
 		return usagef("use postgresql; docs/models/DATABASES.md shows how to add other databases to the model", "--database %q is not known", f.database)
@@ -74,7 +74,7 @@ func newInitCommand(c *console) *cobra.Command {
 		Args:              between(0, 1),
 		ValidArgsFunction: cobra.FixedCompletions(nil, cobra.ShellCompDirectiveFilterDirs),
 		RunE: func(cmd *cobra.Command, args []string) error {
-			if err := f.complete(cmd); err != nil {
+			if err := f.validate(cmd); err != nil {
 				return err
 			}
 			dir := "."
@@ -118,11 +118,11 @@ func (c *console) initProject(dir string, f initFlags) (r initResult, err error)
 		r.Notes = append([]string{assumed}, r.Notes...)
 	}
 	if len(r.Packages) > 0 {
-		r.Notes = append(r.Notes, "If the nodes lack the programs that the project needs: "+c.hinted(ospackage.Command(r.Packages, "NODE...")))
+		r.Notes = append(r.Notes, "If the nodes lack the programs that the project needs: "+c.adaptHint(ospackage.Command(r.Packages, "NODE...")))
 	}
 	r.Next = c.stepsAfterInit(dir)
-	if pkg := r.PackageDir(); pkg != "" { // first, so that no failure leaves a model that would send keys
-		if err := r.protect(filepath.Join(dir, pkg)); err != nil {
+	if pkg := r.PackageDir(); pkg != "" { // write the ignore file first, so that a failure cannot leave a model that would upload keys
+		if err := r.ensureIgnoreFile(filepath.Join(dir, pkg)); err != nil {
 			return r, err
 		}
 	}
@@ -136,7 +136,7 @@ func (c *console) initProject(dir string, f initFlags) (r initResult, err error)
 	return r, err
 }
 
-// initCompose writes nothing: deploy would take a model instead of the Compose file.
+// initCompose handles a project that has a Compose file. It writes no model, because deploy would then use that instead of the Compose file.
 func (c *console) initCompose(dir, file string, asked scaffold.Options) (initResult, error) {
 	const instead = "If the Compose file is only for development, add --no-compose."
 	if asked != (scaffold.Options{}) {
@@ -144,14 +144,14 @@ func (c *console) initCompose(dir, file string, asked scaffold.Options) (initRes
 			"%s describes this project, so no model is written, and these flags cannot be applied", file)
 	}
 	g := scaffold.Guess{Kind: scaffold.Compose, Found: "a Compose file (" + filepath.Base(file) + ")", Packages: []string{ospackage.Runtime}}
-	g.Notes = []string{instead, "If the nodes lack a container runtime: " + c.hinted(ospackage.Command(g.Packages, "NODE..."))}
+	g.Notes = []string{instead, "If the nodes lack a container runtime: " + c.adaptHint(ospackage.Command(g.Packages, "NODE..."))}
 	return initResult{Guess: g, Written: []string{}, Next: c.stepsAfterInit(dir)}, nil
 }
 
 func checkNoModel(dir string) error {
 	entries, err := os.ReadDir(dir)
 	for _, e := range entries {
-		if name := strings.ToLower(e.Name()); config.IsModelFile(name) && !strings.HasPrefix(name, ".") { // a file system may ignore case
+		if name := strings.ToLower(e.Name()); config.IsModelFile(name) && !strings.HasPrefix(name, ".") { // compared in lower case, because the file system may ignore case
 			return &api.Error{Code: api.CodeConflict, Message: filepath.Join(dir, e.Name()) + " exists, so nothing was written",
 				Hint: "All *.hcl files in a directory together form its model. Edit the existing file, or move it away."}
 		}
@@ -159,8 +159,8 @@ func checkNoModel(dir string) error {
 	return err
 }
 
-// protect writes the ignore file of the package in dir, or checks the one that exists.
-func (r *initResult) protect(dir string) error {
+// ensureIgnoreFile writes an ignore file for the package in dir, or checks that the existing one excludes private files.
+func (r *initResult) ensureIgnoreFile(dir string) error {
 	file, private := filepath.Join(dir, ignore.File), scaffold.Private(os.DirFS(dir))
 	if _, err := os.Lstat(file); errors.Is(err, fs.ErrNotExist) {
 		return r.write(file, r.Ignore(private))
@@ -187,8 +187,8 @@ func (c *console) stepsAfterInit(dir string) []string {
 		dir = "./" + dir
 	}
 	word := shellword.Quote(filepath.ToSlash(dir))
-	return []string{c.hinted("isonomia dev ") + word + "     # try it on this machine, if it runs Linux",
-		c.hinted("isonomia deploy ") + word + "  # or run it in your cluster"}
+	return []string{c.adaptHint("isonomia dev ") + word + "     # try it on this machine, if it runs Linux",
+		c.adaptHint("isonomia deploy ") + word + "  # or run it in your cluster"}
 }
 
 func (r *initResult) text() string {

@@ -7,17 +7,11 @@ import (
 	"testing"
 
 	"github.com/isonomia-mesh/isonomia/internal/ignore"
+	"github.com/isonomia-mesh/isonomia/internal/testkit"
 )
 
 func projectWith(t *testing.T, files map[string]string) string {
-	t.Helper()
-	dir := t.TempDir()
-	for name, text := range files {
-		if err := os.WriteFile(filepath.Join(dir, name), []byte(text), 0o600); err != nil {
-			t.Fatal(err)
-		}
-	}
-	return dir
+	return testkit.WriteFiles(t, t.TempDir(), files)
 }
 
 func TestInitWritesAValidModelOnce(t *testing.T) {
@@ -60,7 +54,7 @@ func TestInitLeavesAComposeFileInCharge(t *testing.T) {
 	dir := projectWith(t, map[string]string{"docker-compose.yml": "services: {wiki: {image: nginx}}", "server.js": ""})
 	invoke(t, nil, []string{"init", dir}).want(t, 0)
 	invoke(t, nil, []string{"init", dir, "--host", "a.example.org"}).want(t, 2)
-	if _, isCompose := new(composition).options(dir); !isCompose {
+	if _, isCompose := new(composeState).loadOptions(dir); !isCompose {
 		t.Error("deploy would not read the Compose file")
 	}
 	wantContains(t, invoke(t, nil, []string{"init", dir, "--no-compose"}).out, "services.hcl", "does not use docker-compose.yml")

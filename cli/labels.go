@@ -13,19 +13,19 @@ import (
 	"github.com/isonomia-mesh/isonomia/node/api"
 )
 
-// shownName returns what a table or a line calls an instance. label is that of a Compose project's volume or mount, or "".
-func shownName(service, label string, index *int) string {
+// displayName returns an instance's name for tables and messages. label is the Compose name of a volume or mount, or "".
+func displayName(service, label string, index *int) string {
 	return api.InstanceLabel(cmp.Or(label, service), index)
 }
 
 // serviceArguments describes the arguments of a command that name services.
 type serviceArguments struct {
-	all     bool // every argument does, not only the first
-	forData bool // the command works on data, so a name may mean a volume, unless a service of that name has data
+	all     bool // every argument is a service name, not only the first
+	forData bool // the command works on data, so a name may mean a volume, unless a service of that name has its own data
 }
 
-// takesServices has the commands whose arguments may be spelled as in the Compose file.
-var takesServices = map[string]serviceArguments{
+// serviceArgumentsByCommand lists the commands that accept service and volume names as they are spelled in the Compose file.
+var serviceArgumentsByCommand = map[string]serviceArguments{
 	"snapshot": {all: true, forData: true}, "restore": {all: true, forData: true}, "drill": {forData: true},
 	"snapshots": {forData: true}, "snapshots diff": {forData: true}, "snapshots export": {forData: true},
 	"snapshots import": {forData: true}, "snapshots resolve": {forData: true}, "snapshots salvage": {forData: true},
@@ -33,32 +33,32 @@ var takesServices = map[string]serviceArguments{
 	"exec": {}, "run": {}, "port-forward": {}, "promote": {}, "scale": {},
 }
 
-// acceptComposeNames replaces arguments such as db_data, ./images and my_app by the names that the model has for them.
-// For a command that works on data, it also keeps the system's labels for the output.
-func (c *console) acceptComposeNames(cmd *cobra.Command, args []string) {
-	takes, ok := takesServices[strings.TrimPrefix(cmd.CommandPath(), cmd.Root().Name()+" ")]
+// resolveComposeNames replaces arguments such as db_data, ./images and my_app with the model's names for them. For a command that works on data, it
+// also stores the system's display labels in c.labels.
+func (c *console) resolveComposeNames(cmd *cobra.Command, args []string) {
+	takes, ok := serviceArgumentsByCommand[strings.TrimPrefix(cmd.CommandPath(), cmd.Root().Name()+" ")]
 	if !ok || c.chosenSystem == nil {
 		return
 	}
 	if !takes.all {
 		args = args[:min(len(args), 1)]
 	}
-	if !takes.forData && !slices.ContainsFunc(args, isNoModelName) { // saves exec and logs a request
+	if !takes.forData && !slices.ContainsFunc(args, isInvalidModelName) { // the names need no translation, which saves exec and logs a request
 		return
 	}
 	client, err := c.client()
 	if err != nil {
-		return // the command reports that
+		return // the command itself will report the error
 	}
-	status, _ := client.Status(cmd.Context(), c.chosenSystem.String(), false) // without an answer, the names stay as typed
+	status, _ := client.Status(cmd.Context(), c.chosenSystem.String(), false) // on an error, the names stay as typed
 	if !status.Compose {
 		return
 	}
 	c.labels = label.Set{Compose: true, Services: status.Labels}
 	for i, arg := range args {
 		typed, _, _ := strings.Cut(arg, "@")
-		service := takes.serviceFor(typed, status)
-		if service != typed && state.ValidName(typed) { // a service of that name may be undeployed, and still have snapshots
+		service := takes.resolveService(typed, status)
+		if service != typed && state.ValidName(typed) { // an undeployed service of that name may still have snapshots, and then keeps the name
 			if own, err := client.Snapshots(cmd.Context(), status.System, typed); err != nil || len(own) > 0 {
 				continue
 			}
@@ -67,17 +67,17 @@ func (c *console) acceptComposeNames(cmd *cobra.Command, args []string) {
 	}
 }
 
-func isNoModelName(arg string) bool {
+func isInvalidModelName(arg string) bool {
 	name, _, _ := strings.Cut(arg, "@")
 	return name != "" && !state.ValidName(name)
 }
 
-// serviceFor returns the service that a person means by a name; the name itself if the system has no such service.
-func (a serviceArguments) serviceFor(typed string, status api.Status) string {
-	service := serviceNamed(typed)
+// resolveService returns the model's service that a typed name refers to, or the name itself if the system has no such service.
+func (a serviceArguments) resolveService(typed string, status api.Status) string {
+	service := modelServiceName(typed)
 	isDeployed := slices.Contains(serviceNames(status), service)
 	store := label.Set{Services: status.Labels}.Find(typed)
-	// Outside the commands for data, a bare name never means a volume: a repeated "undeploy db" must not remove the volume db.
+	// Only commands for data treat a bare name as a volume: repeating "undeploy db" must not remove the volume db.
 	isBareName := status.Labels[store] == label.Volume(typed)
 	switch {
 	case store != "" && (!isBareName || a.forData && !hasOwnData(status.Instances, service)):
@@ -88,8 +88,8 @@ func (a serviceArguments) serviceFor(typed string, status api.Status) string {
 	return typed
 }
 
-// serviceNamed returns the model's name for a service of a Compose file; "" for a path or a label, which name no such service.
-func serviceNamed(typed string) string {
+// modelServiceName returns the model's name for a Compose service, or "" if typed is a path or a display label.
+func modelServiceName(typed string) string {
 	if strings.HasPrefix(typed, ".") || strings.ContainsAny(typed, "/ ") {
 		return ""
 	}
@@ -100,23 +100,23 @@ func hasOwnData(instances []api.Instance, service string) bool {
 	return slices.ContainsFunc(instances, func(in api.Instance) bool { return in.Service == service && in.Managed })
 }
 
-// commandNameNote returns how commands must name a volume whose own name means a service with data; "" for any other instance.
+// commandNameNote tells the user what to call a volume in commands, if its own name refers to a service with data. Otherwise it returns "".
 func commandNameNote(in api.Instance, all []api.Instance) string {
 	name, isVolume := strings.CutPrefix(in.Label, label.Volume(""))
-	if !isVolume || !hasOwnData(all, serviceNamed(name)) {
+	if !isVolume || !hasOwnData(all, modelServiceName(name)) {
 		return ""
 	}
 	return "in commands: " + in.Service
 }
 
-// modelNames returns the names in the model that has been read, for services that are spelled as in its Compose file.
+// modelNames converts service and volume names from their Compose spelling to the names in the loaded model.
 func (op *operation) modelNames(typed []string) []string {
 	if op.compose.model == nil {
 		return typed
 	}
 	var names []string
 	for _, name := range typed {
-		if service := serviceNamed(name); op.compose.model.Config.Service(service) != nil {
+		if service := modelServiceName(name); op.compose.model.Config.Service(service) != nil {
 			names = append(names, service)
 		} else {
 			names = append(names, cmp.Or(label.Set{Services: op.req.Labels}.Find(name), name))

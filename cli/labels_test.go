@@ -31,7 +31,7 @@ func TestServiceForComposeName(t *testing.T) {
 		{"exec", "./db", "./db"},
 		{"logs", "no_such", "no_such"},
 	} {
-		if got := takesServices[c.command].serviceFor(c.typed, composeStatus()); got != c.service {
+		if got := serviceArgumentsByCommand[c.command].resolveService(c.typed, composeStatus()); got != c.service {
 			t.Errorf("%s %s is for %q, not for %q", c.command, c.typed, got, c.service)
 		}
 	}

@@ -6,9 +6,9 @@ import (
 	"github.com/isonomia-mesh/isonomia/node/api"
 )
 
-// awayFrom has a login talk to another manager than the node that is about to go. Call gone afterwards, so that the login
-// trusts that node no longer, and knows the new CA.
-func (c *console) awayFrom(ctx context.Context, node string) (gone func(), err error) {
+// switchManagerAwayFrom connects the user's login to a manager other than node, which is about to be removed. Call gone after the removal, so that
+// the login stops trusting that node and learns the new CA.
+func (c *console) switchManagerAwayFrom(ctx context.Context, node string) (gone func(), err error) {
 	l := c.connected.Login()
 	if l == nil {
 		return func() {}, nil
@@ -17,11 +17,11 @@ func (c *console) awayFrom(ctx context.Context, node string) (gone func(), err e
 	if err == nil && (asked.Node == node || asked.ID == node) {
 		l.Avoid(ctx, asked.ID)
 	}
-	return func() { _ = l.Refresh(ctx, nil) }, err // otherwise the next command learns it
+	return func() { _ = l.Refresh(ctx, nil) }, err // if Refresh fails, the next command refreshes the login
 }
 
-// lostManager reports whether err may be due to the loss of the command's first manager, and another one answers.
-func (c *console) lostManager(ctx context.Context, err error) bool {
+// hasSwitchedManager reports whether err may come from losing the manager that the command first used, and another manager now answers.
+func (c *console) hasSwitchedManager(ctx context.Context, err error) bool {
 	l := c.connected.Login()
 	if err == nil || l == nil || l.Connections() == 0 || ctx.Err() != nil || api.CodeOf(err) == api.CodeAborted {
 		return false

@@ -13,7 +13,7 @@ import (
 	"github.com/isonomia-mesh/isonomia/internal/locate"
 )
 
-// newManualCommand writes roff itself: cobra/doc would link a Markdown parser, whose init every command and keeper runs.
+// newManualCommand generates man pages without cobra/doc, which would link a Markdown parser whose init would run in every isonomia process.
 func newManualCommand() *cobra.Command {
 	return &cobra.Command{
 		Use:     "man-pages DIR",
@@ -31,19 +31,19 @@ func newManualCommand() *cobra.Command {
 }
 
 func writeManPages(dir string, cmd *cobra.Command) error {
-	for _, sub := range documented(cmd) {
+	for _, sub := range documentedSubcommands(cmd) {
 		if err := writeManPages(dir, sub); err != nil {
 			return err
 		}
 	}
-	return os.WriteFile(filepath.Join(dir, manName(cmd)+".1"), []byte(manPage(cmd)), 0o644)
+	return os.WriteFile(filepath.Join(dir, manPageName(cmd)+".1"), []byte(manPage(cmd)), 0o644)
 }
 
-func documented(parent *cobra.Command) []*cobra.Command {
+func documentedSubcommands(parent *cobra.Command) []*cobra.Command {
 	return slices.DeleteFunc(slices.Clone(parent.Commands()), func(sub *cobra.Command) bool { return !sub.IsAvailableCommand() })
 }
 
-func manName(cmd *cobra.Command) string { return strings.ReplaceAll(cmd.CommandPath(), " ", "-") }
+func manPageName(cmd *cobra.Command) string { return strings.ReplaceAll(cmd.CommandPath(), " ", "-") }
 
 func manPage(cmd *cobra.Command) string {
 	var page, description, commands strings.Builder
@@ -52,27 +52,27 @@ func manPage(cmd *cobra.Command) string {
 			fmt.Fprintf(&page, ".SH %s\n%s", title, body)
 		}
 	}
-	fmt.Fprintf(&page, ".TH %s 1 \"\" Isonomia \"Isonomia Manual\"\n.nh\n.ad l\n", strings.ToUpper(manName(cmd)))
-	section("NAME", manName(cmd)+` \- `+roff(cmd.Short))
+	fmt.Fprintf(&page, ".TH %s 1 \"\" Isonomia \"Isonomia Manual\"\n.nh\n.ad l\n", strings.ToUpper(manPageName(cmd)))
+	section("NAME", manPageName(cmd)+` \- `+escapeRoff(cmd.Short))
 	synopsis := cmd.UseLine()
 	if !cmd.HasParent() {
 		synopsis = cmd.Name() + " COMMAND [flags]"
 	}
-	section("SYNOPSIS", roff(synopsis))
+	section("SYNOPSIS", escapeRoff(synopsis))
 	for paragraph := range strings.SplitSeq(cmd.Long, "\n\n") {
-		description.WriteString(".PP\n" + roff(oneLine(paragraph)))
+		description.WriteString(".PP\n" + escapeRoff(oneLine(paragraph)))
 	}
 	section("DESCRIPTION", strings.TrimPrefix(description.String(), ".PP\n"))
-	for _, sub := range documented(cmd) {
-		fmt.Fprintf(&commands, ".TP\n.BR %s (1)\n%s", strings.TrimSpace(roff(manName(sub))), roff(sub.Short))
+	for _, sub := range documentedSubcommands(cmd) {
+		fmt.Fprintf(&commands, ".TP\n.BR %s (1)\n%s", strings.TrimSpace(escapeRoff(manPageName(sub))), escapeRoff(sub.Short))
 	}
 	section("COMMANDS", commands.String())
 	section("OPTIONS", manOptions(cmd.LocalFlags())+manOptions(cmd.InheritedFlags()))
 	if cmd.Example != "" {
-		section("EXAMPLES", ".nf\n"+roff(cmd.Example)+".fi\n")
+		section("EXAMPLES", ".nf\n"+escapeRoff(cmd.Example)+".fi\n")
 	}
 	if cmd.HasParent() {
-		section("SEE ALSO", ".BR "+manName(cmd.Parent())+" (1)\n")
+		section("SEE ALSO", ".BR "+manPageName(cmd.Parent())+" (1)\n")
 	}
 	return page.String()
 }
@@ -89,18 +89,18 @@ func manOptions(flags *pflag.FlagSet) (text string) {
 		}
 		switch flag.DefValue {
 		case "", "0", "0s", "false", "[]":
-		case locate.DataDir(): // it depends on who writes the page
+		case locate.DataDir(): // this default depends on the user who generates the page
 			usage += " (default " + locate.SystemDataDir + " for root, else ~/.local/state/isonomia)"
 		default:
 			usage += " (default " + flag.DefValue + ")"
 		}
-		text += ".TP\n.B " + roff(name) + roff(usage)
+		text += ".TP\n.B " + escapeRoff(name) + escapeRoff(usage)
 	})
 	return text
 }
 
-// roff returns lines that man shows as they are, so that commands can be copied from it.
-func roff(text string) string {
+// escapeRoff escapes text so that man shows it literally, and commands can be copied from the page.
+func escapeRoff(text string) string {
 	var out strings.Builder
 	escapes := strings.NewReplacer(`\`, `\e`, "-", `\-`, "'", `\(aq`, "`", `\(ga`, "~", `\(ti`, "^", `\(ha`, `"`, `\(dq`)
 	for line := range strings.Lines(text) {

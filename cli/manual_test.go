@@ -20,7 +20,7 @@ func TestManPages(t *testing.T) {
 	if page("isonomia-keeper") != "" {
 		t.Error("a hidden command has a page")
 	}
-	if got, want := roff(".env\n'a\\b"), "\\&.env\n\\(aqa\\eb\n"; got != want {
+	if got, want := escapeRoff(".env\n'a\\b"), "\\&.env\n\\(aqa\\eb\n"; got != want {
 		t.Errorf("got %q, want %q", got, want)
 	}
 }

@@ -52,7 +52,7 @@ func newWhatIfCommand(c *console) *cobra.Command {
 
 // showPlans shows the plans that have changes or warnings.
 func (c *console) showPlans(plans []api.Plan) {
-	c.sayContext()
+	c.printContext()
 	said := false
 	for _, p := range plans {
 		if !p.Empty || len(p.Warnings) > 0 {
@@ -159,7 +159,7 @@ func (d *drain) drainOnly(ctx context.Context, client *api.Client, node string, 
 // drainAndLeave gives both steps to the agent. It follows them with requests of its own, which show the progress, and
 // which finish the work if that agent restarts or is of an earlier release.
 func (d *drain) drainAndLeave(ctx context.Context, client *api.Client, node string, plans []api.Plan) (done api.Node, err error) {
-	gone, err := d.awayFrom(ctx, node)
+	gone, err := d.switchManagerAwayFrom(ctx, node)
 	if err != nil {
 		return done, err
 	}
@@ -243,7 +243,7 @@ func (d *drain) depart(ctx context.Context, client *api.Client, node string) err
 		select {
 		case <-ctx.Done():
 			return withHint(err, "the node stays drained, and leaves the cluster as soon as it can; to cancel: isonomia drain --undo "+node)
-		case <-time.After(firstPause):
+		case <-time.After(firstPollInterval):
 		}
 	}
 }
@@ -270,7 +270,7 @@ func (d *drain) await(ctx context.Context, client *api.Client, node string, plan
 		select {
 		case <-ctx.Done():
 			return &api.Error{Code: api.CodeFailed, Message: fmt.Sprintf("some services are still on %s: %s", node, told), Hint: "The drain continues; see isonomia status --all and isonomia events."}
-		case <-time.After(firstPause):
+		case <-time.After(firstPollInterval):
 		}
 	}
 }
@@ -328,7 +328,7 @@ func newRemoveCommand(c *console) *cobra.Command {
 			if err := c.needsYes(yes, "remove"); err != nil {
 				return err
 			}
-			gone, err := c.awayFrom(ctx, args[0])
+			gone, err := c.switchManagerAwayFrom(ctx, args[0])
 			if err != nil {
 				return err
 			}
@@ -342,14 +342,14 @@ func newRemoveCommand(c *console) *cobra.Command {
 				for _, s := range look.States {
 					fmt.Fprintln(c.talk(), oneLine(removedState(s, c.now())))
 				}
-				for _, line := range slices.Concat(onlyThere(look.Lost, c.now()), unasked(look), exposures(look)) {
+				for _, line := range slices.Concat(describeSoleCopies(look.Lost, c.now()), unasked(look), exposures(look)) {
 					fmt.Fprintln(c.talk(), oneLine(line))
 				}
 				if err := c.confirm(ctx, removeQuestion(look)); err != nil {
 					return err
 				}
 			}
-			done, err := toItsEnd[api.Removal](ctx, client, api.StepRemove, req)
+			done, err := runOnNode[api.Removal](ctx, client, api.StepRemove, req)
 			if err != nil {
 				return err
 			}
@@ -360,7 +360,7 @@ func newRemoveCommand(c *console) *cobra.Command {
 			for _, s := range done.States {
 				c.sayf("%s", oneLine(removedState(s, c.now())))
 			}
-			for _, line := range slices.Concat(onlyThere(done.Lost, c.now()), exposures(done)) {
+			for _, line := range slices.Concat(describeSoleCopies(done.Lost, c.now()), exposures(done)) {
 				c.sayf("%s", oneLine(line))
 			}
 			return nil

@@ -9,23 +9,22 @@ import (
 	"github.com/isonomia-mesh/isonomia/internal/durable"
 )
 
-// isStream reports whether path leads to a device, a pipe or the like.
-func isStream(path string) bool {
+// isSpecialFile reports whether path is a device, a pipe or another file that is neither regular nor a directory.
+func isSpecialFile(path string) bool {
 	info, err := os.Stat(path)
 	return err == nil && !info.Mode().IsRegular() && !info.IsDir()
 }
 
-// writeOutput writes the file of an --output whole, and keeps the symbolic links to it. A device or pipe is written to,
-// not replaced.
+// writeOutput atomically replaces the file named by --output, following symlinks. A device or pipe is written to directly.
 func writeOutput(path string, mode fs.FileMode, fill func(*os.File) error) error {
-	if isStream(path) {
+	if isSpecialFile(path) {
 		f, err := os.OpenFile(path, os.O_WRONLY, 0)
 		if err != nil {
 			return err
 		}
 		return errors.Join(fill(f), f.Close())
 	}
-	if _, err := os.Stat(path); err == nil { // the kernel may refuse another user's link
+	if _, err := os.Stat(path); err == nil { // Stat first, because the kernel may refuse to follow another user's symlink
 		if path, err = filepath.EvalSymlinks(path); err != nil {
 			return err
 		}
@@ -33,7 +32,7 @@ func writeOutput(path string, mode fs.FileMode, fill func(*os.File) error) error
 	return durable.Replace(path, mode, fill)
 }
 
-// replaceOutput is writeOutput for content that is not private. A file keeps its mode.
+// replaceOutput is like writeOutput, for content that is not secret. An existing file keeps its mode, and a new one gets 0644.
 func replaceOutput(path string, content []byte) error {
 	mode := fs.FileMode(0o644)
 	if info, err := os.Stat(path); err == nil {

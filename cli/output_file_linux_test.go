@@ -8,6 +8,8 @@ import (
 	"path/filepath"
 	"syscall"
 	"testing"
+
+	"github.com/isonomia-mesh/isonomia/internal/testkit"
 )
 
 func TestOutputKeepsPipesAndLinks(t *testing.T) {
@@ -18,9 +20,7 @@ func TestOutputKeepsPipesAndLinks(t *testing.T) {
 		pipe, link, file := filepath.Join(dir, "pipe"), filepath.Join(dir, "link"), filepath.Join(dir, "file")
 		made := errors.Join(syscall.Mkfifo(pipe, 0o600), os.WriteFile(file, nil, 0o600), os.Symlink(file, link))
 		reader, err := os.OpenFile(pipe, os.O_RDONLY|syscall.O_NONBLOCK, 0)
-		if err := errors.Join(made, err); err != nil {
-			t.Fatal(err)
-		}
+		testkit.Check(t, made, err)
 		invoke(t, n, append(command, "-o", pipe)).want(t, 0)
 		invoke(t, n, append(command, "-o", link)).want(t, 0)
 		piped, _ := io.ReadAll(reader)

@@ -18,6 +18,7 @@ import (
 	"time"
 
 	"github.com/isonomia-mesh/isonomia/cli/progress"
+	"github.com/isonomia-mesh/isonomia/internal/testkit"
 	"github.com/isonomia-mesh/isonomia/model/config"
 	"github.com/isonomia-mesh/isonomia/model/state"
 	"github.com/isonomia-mesh/isonomia/node/api"
@@ -71,18 +72,7 @@ func newOperation(n *fakeNode) (*operation, *bytes.Buffer) {
 	return op, &out
 }
 
-func writeFiles(t *testing.T, dir string, files map[string]string) {
-	t.Helper()
-	for name, text := range files {
-		path := filepath.Join(dir, name)
-		if err := os.MkdirAll(filepath.Dir(path), 0o755); err != nil {
-			t.Fatal(err)
-		}
-		if err := os.WriteFile(path, []byte(text), 0o644); err != nil {
-			t.Fatal(err)
-		}
-	}
-}
+var writeFiles = testkit.WriteFiles
 
 // packaged is a service with a package, as if it were in line 3.
 func packaged(name, path string) *config.Service {

@@ -61,8 +61,8 @@ func (op *operation) showDeployPlan(ctx context.Context) error {
 			editedFiles
 		}{plan, op.edits.editedFiles})
 	}
-	op.sayContext()
-	_, err = op.out.Write([]byte(op.inContext(renderPlan(plan, op.paint(), op.wrapWidth()))))
+	op.printContext()
+	_, err = op.out.Write([]byte(op.addContextFlag(renderPlan(plan, op.paint(), op.wrapWidth()))))
 	if status, failed := op.client.Status(ctx, op.req.System, false); failed == nil && !plan.ChangesServices() {
 		op.warn(strings.Join(phrase.NotRunning(status, op.now()), "; "))
 	}
@@ -139,9 +139,9 @@ func renderPlan(plan api.Plan, p painter, width int) string {
 		}
 	}
 	if !plan.SameFailureCost {
-		b.WriteString(renderCost(plan.FailureCost, p, width))
+		b.WriteString(renderFailureCost(plan.FailureCost, p, width))
 	}
-	b.WriteString(planSQL(plan, p, width))
+	b.WriteString(renderPlanSQL(plan, p, width))
 	b.WriteString(planPlacements(plan, p, width))
 	return b.String() + renderWarnings(plan.Warnings, p, width)
 }
@@ -169,7 +169,7 @@ func changeTable(changes []api.Change, p painter) *table {
 		if ch.From != "" {
 			where = ch.From + " -> " + ch.Node
 		}
-		t.row(cell{action.sign, paint}, cell{ch.Action, paint}, cell{shownName(ch.Service, ch.Label, ch.Index), p.bold}, plain(where), plain(strings.Join(ch.Reasons, "; ")))
+		t.row(cell{action.sign, paint}, cell{ch.Action, paint}, cell{displayName(ch.Service, ch.Label, ch.Index), p.bold}, plain(where), plain(strings.Join(ch.Reasons, "; ")))
 	}
 	return t
 }

@@ -7,11 +7,11 @@ import (
 	"github.com/isonomia-mesh/isonomia/node/api"
 )
 
-// maxLeftOut is how many files a plan names for each reason to leave them out.
-const maxLeftOut = 20
+// maxSkippedSQLFilesShown is how many skipped SQL files a plan lists for each reason.
+const maxSkippedSQLFilesShown = 20
 
-// planSQL lists the SQL files that run, and those that do not by their reason.
-func planSQL(plan api.Plan, p painter, width int) string {
+// renderPlanSQL lists the SQL files that a deployment will run, and the skipped files grouped by reason.
+func renderPlanSQL(plan api.Plan, p painter, width int) string {
 	var b strings.Builder
 	for _, db := range plan.SQL {
 		fmt.Fprintf(&b, "\nSQL of %s:\n", p.bold(oneLine(db.Service)))
@@ -31,7 +31,7 @@ func planSQL(plan api.Plan, p painter, width int) string {
 		}
 		for _, why := range reasons {
 			const indent = "\n    "
-			more := max(0, len(paths[why])-maxLeftOut)
+			more := max(0, len(paths[why])-maxSkippedSQLFilesShown)
 			list := strings.Join(paths[why][more:], ", ")
 			if more > 0 {
 				list += fmt.Sprintf(", and %d more, which plan --json lists", more)

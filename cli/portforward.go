@@ -19,13 +19,13 @@ import (
 )
 
 const (
-	// managerPatience is how long a connection waits for a login to find another manager, or for an agent to restart.
-	managerPatience = 30 * time.Second
-	managerRetry    = 500 * time.Millisecond
+	// forwardConnectTimeout is how long a forwarded connection waits for the login to find another manager, or for the agent to restart.
+	forwardConnectTimeout = 30 * time.Second
+	forwardRetryInterval  = 500 * time.Millisecond
 )
 
 func newPortForwardCommand(c *console) *cobra.Command {
-	f, address := &forwarder{console: c}, ""
+	f, address := &portForwarder{console: c}, ""
 	cmd := &cobra.Command{
 		Use:   "port-forward SERVICE[@NODE] [[LOCAL:]PORT...]",
 		Short: "Forward local ports to a service",
@@ -43,7 +43,7 @@ func newPortForwardCommand(c *console) *cobra.Command {
 			if f.host, err = netip.ParseAddr(address); err != nil {
 				return usagef("for example --address 0.0.0.0", "%q is not an IP address", address)
 			}
-			mappings, err := parseMappings(args[1:])
+			mappings, err := parsePortMappings(args[1:])
 			if err != nil {
 				return err
 			}
@@ -59,19 +59,19 @@ func newPortForwardCommand(c *console) *cobra.Command {
 	return cmd
 }
 
-// portMapping is an argument of port-forward.
+// portMapping is one [LOCAL:]PORT argument of port-forward.
 type portMapping struct {
-	local int // 0: any; or preferSame
+	local int // the local port; 0 means any free port; see also preferServicePort
 	port  string
 }
 
-// preferSame stands for the service's own number, or any if that is taken. A number that was typed never gives way: a client
-// would reach whatever has it.
-const preferSame = -1
+// preferServicePort as a local port means the service's own port number, or any free port if that is taken. A number that the user typed has no
+// fallback, because clients would then reach the program that occupies it.
+const preferServicePort = -1
 
-func parseMappings(args []string) (all []portMapping, err error) {
+func parsePortMappings(args []string) (all []portMapping, err error) {
 	if len(args) == 0 {
-		return []portMapping{{local: preferSame}}, nil
+		return []portMapping{{local: preferServicePort}}, nil
 	}
 	for _, arg := range args {
 		local, port, both := strings.Cut(arg, ":")
@@ -82,7 +82,7 @@ func parseMappings(args []string) (all []portMapping, err error) {
 		case port == "" || strings.Contains(port, ":") || both && err != nil:
 			return nil, usagef("for example 8080:80, 8080:http or 5432", "%q is not [LOCAL:]PORT", arg)
 		case err != nil:
-			all = append(all, portMapping{preferSame, port})
+			all = append(all, portMapping{preferServicePort, port})
 		default:
 			all = append(all, portMapping{int(number), port})
 		}
@@ -90,7 +90,7 @@ func parseMappings(args []string) (all []portMapping, err error) {
 	return all, nil
 }
 
-type forwarder struct {
+type portForwarder struct {
 	*console
 	cluster *api.Client
 	req     api.ForwardRequest
@@ -98,10 +98,10 @@ type forwarder struct {
 
 	work   sync.WaitGroup
 	fail   context.CancelCauseFunc
-	saying sync.Mutex // held while a note is written
+	noteMu sync.Mutex // serializes the printing of notes
 }
 
-func (f *forwarder) run(interrupt context.Context, mappings []portMapping) error {
+func (f *portForwarder) run(interrupt context.Context, mappings []portMapping) error {
 	ctx, fail := context.WithCancelCause(interrupt)
 	defer f.work.Wait()
 	defer fail(nil)
@@ -124,9 +124,9 @@ func (f *forwarder) run(interrupt context.Context, mappings []portMapping) error
 	return endOfStream(interrupt, context.Cause(ctx))
 }
 
-func (f *forwarder) listen(ctx context.Context, local int, p api.ForwardPort) (err error) {
+func (f *portForwarder) listen(ctx context.Context, local int, p api.ForwardPort) (err error) {
 	numbers := []int{local}
-	if local == preferSame {
+	if local == preferServicePort {
 		numbers = []int{p.Number, 0}
 	}
 	var l *net.TCPListener
@@ -149,23 +149,23 @@ func (f *forwarder) listen(ctx context.Context, local int, p api.ForwardPort) (e
 	return nil
 }
 
-func (f *forwarder) accept(ctx context.Context, l *net.TCPListener, req api.ForwardRequest) {
+func (f *portForwarder) accept(ctx context.Context, l *net.TCPListener, req api.ForwardRequest) {
 	for ctx.Err() == nil {
 		if conn, err := l.AcceptTCP(); err == nil {
-			f.work.Go(func() { f.carry(ctx, conn, req) })
+			f.work.Go(func() { f.forwardConnection(ctx, conn, req) })
 		} else {
-			f.report(ctx, err)
-			wait.For(ctx, time.Second) // out of descriptors
+			f.reportError(ctx, err)
+			wait.For(ctx, time.Second) // back off, since the process is probably out of file descriptors
 		}
 	}
 }
 
-// carry serves one connection. Its failure ends the command only if the person has lost the right.
-func (f *forwarder) carry(ctx context.Context, conn *net.TCPConn, req api.ForwardRequest) {
+// forwardConnection forwards one connection to the service. A failure ends the command only if the user's permission was revoked.
+func (f *portForwarder) forwardConnection(ctx context.Context, conn *net.TCPConn, req api.ForwardRequest) {
 	defer conn.Close()
 	var session io.ReadWriteCloser
 	var err error
-	wait.Retry(ctx, managerPatience, managerRetry, func() bool {
+	wait.Retry(ctx, forwardConnectTimeout, forwardRetryInterval, func() bool {
 		session, err = f.cluster.Forward(ctx, req)
 		return exitCode(api.CodeOf(err)) != exitUnreachable
 	})
@@ -176,13 +176,13 @@ func (f *forwarder) carry(ctx context.Context, conn *net.TCPConn, req api.Forwar
 		f.fail(err)
 	default:
 		_ = conn.SetLinger(0)
-		f.report(ctx, err)
+		f.reportError(ctx, err)
 	}
 }
 
-func (f *forwarder) report(ctx context.Context, err error) {
-	f.saying.Lock()
-	defer f.saying.Unlock()
+func (f *portForwarder) reportError(ctx context.Context, err error) {
+	f.noteMu.Lock()
+	defer f.noteMu.Unlock()
 	if ctx.Err() == nil {
 		f.note("a forwarded connection has failed: " + explain(err).Message)
 	}

@@ -34,7 +34,7 @@ func newPortsCommand(c *console) *cobra.Command {
 				return printList(c, ports)
 			}
 			if len(ports) == 0 {
-				fmt.Fprint(c.out, c.nothing("No ports or ids are reserved.\n"))
+				fmt.Fprint(c.out, c.emptyListMessage("No ports or ids are reserved.\n"))
 				return nil
 			}
 			render := renderPorts

@@ -11,8 +11,8 @@ import (
 	"github.com/isonomia-mesh/isonomia/node/api"
 )
 
-// renderProblems returns a paragraph with the problems, each cause above its consequences; "" if there are none.
-// Problems of another system than shown begin with its name. A hint is never folded, so that it can be pasted, and is given once.
+// renderProblems lists problems, each cause above its consequences, or returns "". A problem of a system other than shown starts with that system's
+// name. Each hint appears once, and is never wrapped, so that it can be pasted.
 func renderProblems(problems []api.Problem, shown string, now time.Time, p painter, width int) string {
 	if len(problems) == 0 {
 		return ""
@@ -36,17 +36,17 @@ func renderProblems(problems []api.Problem, shown string, now time.Time, p paint
 	}
 	for _, g := range api.GroupByCause(problems) {
 		severity := oneLine(g.Severity)
-		write(g.Cause, p.bySeverity(severity)(severity)+pad[min(len(severity), margin-1):], pad)
+		write(g.Cause, p.colorForSeverity(severity)(severity)+pad[min(len(severity), margin-1):], pad)
 		for _, i := range g.Members {
 			if problem := problems[i]; problem.Cause != nil {
-				write(problem, pad+p.bySeverity(problem.Severity)("-")+" ", pad+"  ")
+				write(problem, pad+p.colorForSeverity(problem.Severity)("-")+" ", pad+"  ")
 			}
 		}
 	}
 	return "\n" + b.String()
 }
 
-func (p painter) bySeverity(severity string) func(string) string {
+func (p painter) colorForSeverity(severity string) func(string) string {
 	switch severity {
 	case api.SeverityCritical:
 		return p.red
@@ -56,17 +56,17 @@ func (p painter) bySeverity(severity string) func(string) string {
 	return p.yellow
 }
 
-// problemCount returns "2 problems" in the colour of the first, which is the worst; "" if there is nothing but information.
-// A cause and its consequences count as one.
+// problemCount returns a text such as "2 problems", coloured by the first (worst) problem, or "" if all are merely informational. A cause and its
+// consequences count as one.
 func problemCount(problems []api.Problem, p painter) string {
 	problems = slices.DeleteFunc(slices.Clone(problems), func(problem api.Problem) bool { return problem.Severity == api.SeverityInfo })
 	if len(problems) == 0 {
 		return ""
 	}
-	return p.bySeverity(problems[0].Severity)(count(len(api.GroupByCause(problems)), "problem"))
+	return p.colorForSeverity(problems[0].Severity)(count(len(api.GroupByCause(problems)), "problem"))
 }
 
-// problemsOf returns the problems of a status. Nodes up to release 85000fe send only separate warnings.
+// problemsOf returns the problems in a status. For nodes up to release 85000fe, which send only separate warnings, it converts those.
 func problemsOf(s api.Status) (problems []api.Problem) {
 	if s.Problems != nil {
 		return s.Problems
@@ -89,7 +89,7 @@ func problemsOf(s api.Status) (problems []api.Problem) {
 	return problems
 }
 
-// showOverview is status --all.
+// showOverview implements "status --all".
 func (c *console) showOverview(ctx context.Context, client *api.Client, stale bool) error {
 	all, err := client.Overview(ctx, !stale)
 	switch {
@@ -102,7 +102,7 @@ func (c *console) showOverview(ctx context.Context, client *api.Client, stale bo
 	case c.json:
 		return c.printJSON(all)
 	}
-	_, err = fmt.Fprint(c.out, c.inContext(renderOverview(all, c.now(), c.paint(), c.wrapWidth())))
+	_, err = fmt.Fprint(c.out, c.addContextFlag(renderOverview(all, c.now(), c.paint(), c.wrapWidth())))
 	return err
 }
 
@@ -117,7 +117,7 @@ func renderOverview(all api.Overview, now time.Time, p painter, width int) strin
 	head += "; " + leaderText(all.Leader) + staleLine(all.Stale, all.AsOf, now) + "\n"
 	for _, s := range all.Systems {
 		own := slices.DeleteFunc(slices.Clone(s.Problems), func(problem api.Problem) bool { return problem.System == "" })
-		head += "\n" + systemSummary(s, own, p) + "\n" + renderDeployed(s, now, width) + renderURLs(s, p) + renderInstances(s, now, p, width) + renderCost(s.FailureCost, p, width)
+		head += "\n" + systemSummary(s, own, p) + "\n" + renderDeployed(s, now, width) + renderURLs(s, p) + renderInstances(s, now, p, width) + renderFailureCost(s.FailureCost, p, width)
 	}
 	return head + renderProblems(all.Problems, "", now, p, width)
 }
@@ -129,15 +129,15 @@ func systemSummary(s api.Status, problems []api.Problem, p painter) string {
 		if s.Condition == api.ConditionDown {
 			return line + p.red("down") + ", " + counted
 		}
-		return line + settledText(s, painter{}) + ", " + counted // not green
+		return line + settledText(s, painter{}) + ", " + counted // use no colour, because green would hide that there are problems
 	}
 	return line + settledText(s, p)
 }
 
-// staleLine returns a further line for the heading of an answer that no leader confirmed.
+// staleLine returns an extra heading line that marks an answer as possibly out of date, or "" if the leader confirmed the answer.
 func staleLine(stale bool, asOf, now time.Time) string {
 	if !stale {
 		return ""
 	}
-	return "\nThis is " + asKnown(asOf, now) + " (stale)."
+	return "\nThis is " + describeStaleness(asOf, now) + " (stale)."
 }

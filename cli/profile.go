@@ -31,7 +31,7 @@ func newProfileCommand(c *console) *cobra.Command {
 			}
 			file := cmp.Or(output, kind+".pprof")
 			var refused error
-			err := writeOutput(file, 0o600, func(f *os.File) error { // a wrong path fails before the wait
+			err := writeOutput(file, 0o600, func(f *os.File) error { // open the file first, so that a bad path fails before the profile is collected
 				var profile []byte
 				if profile, refused = client.Profile(cmd.Context(), node, kind, seconds); refused != nil {
 					return refused

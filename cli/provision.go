@@ -43,7 +43,7 @@ func newNodeListCommand(c *console) *cobra.Command {
 	return cmd
 }
 
-// sshFlags are common to the commands that reach machines by ssh.
+// sshFlags are the flags shared by the commands that connect to machines over ssh.
 type sshFlags struct {
 	from      string
 	ssh       []string
@@ -61,12 +61,12 @@ func (f *sshFlags) register(cmd *cobra.Command) {
 }
 
 func (f *sshFlags) options(ctx context.Context, c *console, args []string) (o provision.Options, err error) {
-	_ = os.Setenv("QUIC_GO_DISABLE_RECEIVE_BUFFER_WARNING", "1") // these commands send little over UDP
+	_ = os.Setenv("QUIC_GO_DISABLE_RECEIVE_BUFFER_WARNING", "1") // the buffer size is irrelevant, because these commands send little over UDP
 	o = provision.Options{Dir: login.Dir(c.getenv), DryRun: f.dryRun, Progress: func(destination, text string) {
 		c.sayf("%s: %s", destination, oneLine(text))
 	}}
 	if c.canAsk {
-		o.Password = sudoPasswords(ctx, c)
+		o.Password = newSudoPrompt(ctx, c)
 	}
 	if o.Targets, err = provision.ParseTargets(args, f.ssh, f.advertise); err != nil {
 		return o, err
@@ -80,7 +80,7 @@ func (f *sshFlags) options(ctx context.Context, c *console, args []string) (o pr
 	case err == nil || cfg.Node != "" || cfg.Context == "" && locate.HasOwnAgent():
 		if o.Client, err = c.client(); err == nil {
 			o.Login = c.connected.Login()
-			c.sayContext()
+			c.printContext()
 		}
 	case errors.Is(err, fs.ErrNotExist):
 		err = nil
@@ -114,7 +114,7 @@ func newNodeAddCommand(c *console) *cobra.Command {
 			if err := people.CheckDedication(o.Role, o.Systems, cmd.Flags().Changed("system")); err != nil {
 				return err
 			}
-			if o.Person = cmp.Or(o.Person, personName(c.getenv)); !state.ValidName(o.Person) {
+			if o.Person = cmp.Or(o.Person, defaultUserName(c.getenv)); !state.ValidName(o.Person) {
 				return usagef(config.NameHint, "--as %q cannot be the name of a user", o.Person)
 			}
 			for _, name := range o.Packages {
@@ -126,7 +126,7 @@ func newNodeAddCommand(c *console) *cobra.Command {
 				o.CloseNodePorts = &closeNodePorts
 			}
 			if c.canAsk && !c.json && !cmd.Flags().Changed("containers") {
-				o.Offer = func(nodes []string) (bool, error) { return c.offerRuntime(cmd.Context(), nodes) }
+				o.Offer = func(nodes []string) (bool, error) { return c.offerContainerRuntime(cmd.Context(), nodes) }
 			}
 			if o.Options, err = f.options(cmd.Context(), c, args); err != nil {
 				return err
@@ -135,7 +135,7 @@ func newNodeAddCommand(c *console) *cobra.Command {
 				c.sayf("Context %s is new, so the machines form a new cluster.", o.Context)
 			}
 			report, err := provision.Add(cmd.Context(), o)
-			return f.conclude(c, report, err, "ready.")
+			return f.printReport(c, report, err, "ready.")
 		},
 	}
 	f.register(cmd)
@@ -143,7 +143,7 @@ func newNodeAddCommand(c *console) *cobra.Command {
 	flags.StringVar(&o.Role, "role", "manager", "`ROLE` of the nodes that join: manager or worker")
 	flags.StringSliceVar(&o.Systems, "system", nil, people.DedicationUsage)
 	flags.StringToStringVar(&f.advertise, "advertise", nil, "`HOST=ADDRESS` at which other nodes reach that machine (repeatable; default: the address of its default route)")
-	flags.Lookup("advertise").DefValue = "" // not "[]"
+	flags.Lookup("advertise").DefValue = "" // otherwise --help shows "[]" as the default
 	flags.StringSliceVar(&o.Ignore, "ignore", nil, "continue even if the doctor check with this `CODE` fails, such as peer_udp behind a NAT (repeatable)")
 	flags.StringSliceVar(&o.Packages, "install", nil, "also install this `PACKAGE` of the Linux distribution, with apt-get or dnf (repeatable)")
 	flags.BoolVar(&o.Runtime, "containers", false, "install runc on machines that have no container runtime; with --containers=false, neither install it nor ask")
@@ -154,7 +154,7 @@ func newNodeAddCommand(c *console) *cobra.Command {
 	return cmd
 }
 
-func (c *console) offerRuntime(ctx context.Context, nodes []string) (accepted bool, err error) {
+func (c *console) offerContainerRuntime(ctx context.Context, nodes []string) (accepted bool, err error) {
 	err = c.confirm(ctx, fmt.Sprintf("Compose files need a container runtime. Install the package %s on %s?", ospackage.Runtime, strings.Join(nodes, ", ")))
 	if api.CodeOf(err) == api.CodeAborted {
 		return false, ctx.Err()
@@ -162,7 +162,7 @@ func (c *console) offerRuntime(ctx context.Context, nodes []string) (accepted bo
 	return err == nil, err
 }
 
-func personName(getenv func(string) string) string {
+func defaultUserName(getenv func(string) string) string {
 	if name := strings.ToLower(cmp.Or(getenv("USER"), getenv("USERNAME"))); state.ValidName(name) {
 		return name
 	}
@@ -192,7 +192,7 @@ func newNodeUpgradeCommand(c *console) *cobra.Command {
 				return usagef("see isonomia login --help", "you are not logged in to a cluster")
 			}
 			report, err := provision.Upgrade(cmd.Context(), o)
-			return f.conclude(c, report, err, "up to date.")
+			return f.printReport(c, report, err, "up to date.")
 		},
 	}
 	f.register(cmd)
@@ -201,8 +201,8 @@ func newNodeUpgradeCommand(c *console) *cobra.Command {
 	return cmd
 }
 
-// conclude tells of a login and a key also after an error, because a repeated command will not.
-func (f *sshFlags) conclude(c *console, r provision.Report, err error, success string) error {
+// printReport prints the result. It mentions a new login and recovery key even after an error, because rerunning the command will not.
+func (f *sshFlags) printReport(c *console, r provision.Report, err error, success string) error {
 	if r.Login != "" {
 		c.sayf("You are logged in as %s, an admin of the new cluster.", r.Login)
 		c.note(r.Switched)
@@ -226,8 +226,8 @@ func (f *sshFlags) conclude(c *console, r provision.Report, err error, success s
 	return err
 }
 
-// sudoPasswords asks for each machine, so that none is sent another's password unless the person says so.
-func sudoPasswords(ctx context.Context, c *console) func(destination string, again bool) (string, error) {
+// newSudoPrompt returns a function that asks for each machine's sudo password, so that no machine gets another's unless the user chooses that.
+func newSudoPrompt(ctx context.Context, c *console) func(destination string, again bool) (string, error) {
 	var last string
 	return func(destination string, again bool) (string, error) {
 		question := "Password for sudo at " + destination
@@ -244,7 +244,7 @@ func sudoPasswords(ctx context.Context, c *console) func(destination string, aga
 	}
 }
 
-// readPassword turns the terminal's echo on again also after Ctrl-C.
+// readPassword reads a password without echo, and restores the terminal even after Ctrl-C.
 func readPassword(ctx context.Context) (string, error) {
 	fd := int(os.Stdin.Fd())
 	before, err := term.GetState(fd)
@@ -253,7 +253,7 @@ func readPassword(ctx context.Context) (string, error) {
 	}
 	var typed []byte
 	done := make(chan struct{})
-	go func() { // as in console.confirm
+	go func() { // read in a goroutine, so that cancelling ctx can end the wait
 		defer close(done)
 		typed, err = term.ReadPassword(fd)
 	}()

@@ -17,7 +17,7 @@ func nodeHelpers(c *console) []*cobra.Command {
 		Args:    exactlyOne,
 		RunE: func(cmd *cobra.Command, args []string) error {
 			return installer.Serve(cmd.Context(), c.in, c.out, args[0], func(p doctor.Process) (node.Config, string, error) {
-				f, given := flagsOf(p)
+				f, given := parseAgentFlags(p)
 				cfg, err := f.nodeConfig(given)
 				return cfg, f.config, err
 			})

@@ -15,7 +15,7 @@ import (
 	"github.com/isonomia-mesh/isonomia/node/api"
 )
 
-// containerState is Docker's word for the phase of an instance.
+// containerState is an instance's phase in Docker's terms, such as running or exited.
 type containerState string
 
 const (
@@ -27,7 +27,7 @@ const (
 	containerDead       containerState = "dead"
 )
 
-// containerRow is a line of ps. Its JSON has Docker's keys.
+// containerRow is one row in the output of ps. Its JSON form uses Docker's keys.
 type containerRow struct {
 	Name, Image, Project, Service, Node string
 	State                               containerState
@@ -61,15 +61,15 @@ func newPSCommand(c *console) *cobra.Command {
 			if err != nil {
 				return err
 			}
-			if err := knownServices(status, clusterNames(args)); err != nil && len(status.Instances) > 0 {
+			if err := knownServices(status, clusterServiceNames(args)); err != nil && len(status.Instances) > 0 {
 				return err
 			}
-			return c.printContainers(o.choose(containerRows(status, c.now()), clusterNames(args)), o)
+			return c.printContainers(o.filterRows(containerRows(status, c.now()), clusterServiceNames(args)), o)
 		}),
 	}
 	systemFlag(cmd, &o.system)
 	c.dockerFlags(cmd)
-	formatFlag(cmd, &o.format)
+	addFormatFlag(cmd, &o.format)
 	flags := cmd.Flags()
 	flags.BoolVarP(&o.all, "all", "a", false, "also list stopped containers and finished jobs")
 	flags.BoolVarP(&o.quiet, "quiet", "q", false, "print only the containers' names")
@@ -99,7 +99,7 @@ func (o *psOptions) check() error {
 	return o.format.check()
 }
 
-func (o *psOptions) choose(rows []containerRow, services []string) []containerRow {
+func (o *psOptions) filterRows(rows []containerRow, services []string) []containerRow {
 	return slices.DeleteFunc(rows, func(row containerRow) bool {
 		switch {
 		case len(services) > 0 && !slices.Contains(services, row.Service):
@@ -111,7 +111,7 @@ func (o *psOptions) choose(rows []containerRow, services []string) []containerRo
 	})
 }
 
-// containerRows numbers the instances of each service from 1, as Docker does.
+// containerRows returns the rows of ps. As in Docker, it numbers the instances of each service from 1.
 func containerRows(status api.Status, now time.Time) (rows []containerRow) {
 	counts := map[string]int{}
 	for _, in := range status.Instances {
@@ -165,7 +165,7 @@ func describeContainer(in api.Instance, now time.Time) (containerState, string) 
 	return containerCreated, because("Created")
 }
 
-// describePorts writes ports as Docker does: ADDRESS:8080->80/tcp if other machines can reach one, and else 80/tcp.
+// describePorts formats ports as Docker does: ADDRESS:8080->80/tcp for a published port, and otherwise 80/tcp.
 func describePorts(in api.Instance) string {
 	var ports []string
 	for _, name := range state.SortedKeys(in.Ports) {

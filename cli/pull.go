@@ -54,10 +54,10 @@ func newPullCommand(c *console) *cobra.Command {
 type pulledImage struct {
 	api.ImageVersion
 	Service string `json:"service"`
-	// Replaces is the package that the service ran at that time; "" if it was not deployed. If somebody deploys another image
-	// meanwhile, the next up must not go back to this one.
+	// Replaces is the package that the service ran at the time of the pull, or "" if it was not deployed. If somebody deploys another image in the
+	// meantime, the next up ignores this pull.
 	Replaces string `json:"replaces,omitempty"`
-	Changed  bool   `json:"changed"` // it is not the image that the service runs
+	Changed  bool   `json:"changed"` // the pulled image differs from the one that the service runs
 }
 
 func (op *operation) pull(ctx context.Context, o pullOptions) error {
@@ -65,7 +65,7 @@ func (op *operation) pull(ctx context.Context, o pullOptions) error {
 	if err != nil {
 		return err
 	}
-	pending, err := op.openPulledImages(ctx)
+	pending, err := op.loadPendingPulls(ctx)
 	if err != nil {
 		return err
 	}
@@ -95,12 +95,12 @@ func (op *operation) pull(ctx context.Context, o pullOptions) error {
 	case op.json:
 		return printList(op.console, results)
 	case !o.quiet:
-		fmt.Fprint(op.out, op.renderPulled(results, pending.running))
+		fmt.Fprint(op.out, op.renderPulledImages(results, pending.running))
 	}
 	return nil
 }
 
-// servicesToPull returns the services that the command names, and the others with the same images: in Docker, a tag names one image.
+// servicesToPull returns the selected services, plus all others that use the same images, because in Docker a pull updates a tag for all of them.
 func (op *operation) servicesToPull(m *client.Model, o pullOptions) (chosen []*config.Service) {
 	nameOf := func(svc *config.Service) string {
 		if len(svc.Packages) == 0 || !svc.Packages[0].Registry {
@@ -111,13 +111,13 @@ func (op *operation) servicesToPull(m *client.Model, o pullOptions) (chosen []*c
 	wanted := map[string]bool{}
 	for _, svc := range m.Config.Services {
 		isDependency := o.includeDeps && m.KeepPackages[svc.Name] == nil
-		wanted[nameOf(svc)] = wanted[nameOf(svc)] || op.isNamed(svc.Name) || isDependency
+		wanted[nameOf(svc)] = wanted[nameOf(svc)] || op.isServiceSelected(svc.Name) || isDependency
 	}
-	var others []*config.Service // they come last, so that an error names the service that was asked for
+	var others []*config.Service // these are pulled last, so that an error names the service that the user asked for
 	for _, svc := range m.Config.Services {
 		switch name := nameOf(svc); {
 		case name == "" || !wanted[name]:
-		case op.isNamed(svc.Name):
+		case op.isServiceSelected(svc.Name):
 			chosen = append(chosen, svc)
 		default:
 			others = append(others, svc)
@@ -126,7 +126,7 @@ func (op *operation) servicesToPull(m *client.Model, o pullOptions) (chosen []*c
 	return append(chosen, others...)
 }
 
-// pullOne sends a service's image to the cluster.
+// pullOne fetches one service's image from its registry, and uploads it to the cluster.
 func (op *operation) pullOne(ctx context.Context, m *client.Model, svc *config.Service, quiet bool) (api.ImageVersion, error) {
 	only := *m.Config
 	only.Services = []*config.Service{svc}
@@ -134,8 +134,8 @@ func (op *operation) pullOne(ctx context.Context, m *client.Model, svc *config.S
 	if !quiet {
 		show := op.display()
 		defer show.Close()
-		progress = op.showing(show)
-		progress.Note = nil // the table at the end says what each tag names
+		progress = op.uploadProgress(show)
+		progress.Note = nil // no notes, because the final table shows the image behind each tag
 	}
 	ch, err := op.flows(op.client, progress).Upload(ctx, &client.Model{Config: &only, Inspect: func(string, image.Config) {}, AlwaysPull: true},
 		client.UploadOptions{System: op.req.System, InsecureRegistries: strings.Join(op.insecure, ",")})
@@ -145,7 +145,7 @@ func (op *operation) pullOne(ctx context.Context, m *client.Model, svc *config.S
 	return ch.Request.Images[state.SortedKeys(ch.Request.Images)[0]], nil
 }
 
-func (c *console) renderPulled(results []pulledImage, running map[string]api.ServiceImage) string {
+func (c *console) renderPulledImages(results []pulledImage, running map[string]api.ServiceImage) string {
 	p, width := c.paint(), c.wrapWidth()
 	if len(results) == 0 {
 		return "There is no image to pull.\n"
@@ -168,7 +168,7 @@ func (c *console) renderPulled(results []pulledImage, running map[string]api.Ser
 		t.row(plain(pulled.Service), plain(image.ParseName(pulled.Name).String()), result)
 	}
 	if slices.ContainsFunc(results, func(pulled pulledImage) bool { return pulled.Changed }) {
-		return t.render(width) + c.hinted("\nNothing has restarted. To deploy these images: isonomia up\n")
+		return t.render(width) + c.adaptHint("\nNothing has restarted. To deploy these images: isonomia up\n")
 	}
 	return t.render(width)
 }

@@ -17,21 +17,20 @@ import (
 	"github.com/isonomia-mesh/isonomia/node/client"
 )
 
-// pulledImages are the images that pull has fetched for a system, and that no deployment has used yet. They are a file in this
-// machine's cache.
-type pulledImages struct {
+// pendingPulls records, in a file in the local cache, the images that pull has fetched for a system and that are not deployed yet.
+type pendingPulls struct {
 	file      string
 	byService map[string]pulledImage
-	running   map[string]api.ServiceImage // by service
+	running   map[string]api.ServiceImage // the currently deployed images, by service
 }
 
-// pulledDir has a file for each cluster in which the system has pulled images.
-func (op *operation) pulledDir() string {
+// pendingPullsDir returns the cache directory for the system's pulled images, which has one file per cluster.
+func (op *operation) pendingPullsDir() string {
 	return filepath.Join(pack.CacheDir(op.getenv), "pulled", op.req.System)
 }
 
-// openPulledImages leaves out the images of services that have got another one since.
-func (op *operation) openPulledImages(ctx context.Context) (*pulledImages, error) {
+// loadPendingPulls reads the system's pulled images from the cache, dropping those whose service has been given another image since.
+func (op *operation) loadPendingPulls(ctx context.Context) (*pendingPulls, error) {
 	status, err := op.client.Status(ctx, op.req.System, false)
 	if err != nil {
 		return nil, err
@@ -40,13 +39,13 @@ func (op *operation) openPulledImages(ctx context.Context) (*pulledImages, error
 	if err != nil {
 		return nil, err
 	}
-	p := &pulledImages{file: filepath.Join(op.pulledDir(), fmt.Sprintf("%.8x.json", sha256.Sum256([]byte(status.Cluster)))),
+	p := &pendingPulls{file: filepath.Join(op.pendingPullsDir(), fmt.Sprintf("%.8x.json", sha256.Sum256([]byte(status.Cluster)))),
 		running: map[string]api.ServiceImage{}}
 	for _, row := range rows {
 		p.running[row.Service] = row
 	}
 	if raw, err := os.ReadFile(p.file); err != nil || json.Unmarshal(raw, &p.byService) != nil || p.byService == nil {
-		p.byService = map[string]pulledImage{} // it is only a cache
+		p.byService = map[string]pulledImage{} // the file is only a cache, so start empty on any error
 	}
 	maps.DeleteFunc(p.byService, func(service string, pulled pulledImage) bool {
 		running, runs := p.running[service]
@@ -55,26 +54,26 @@ func (op *operation) openPulledImages(ctx context.Context) (*pulledImages, error
 	return p, nil
 }
 
-func (p *pulledImages) save() error {
+func (p *pendingPulls) save() error {
 	maps.DeleteFunc(p.byService, func(_ string, pulled pulledImage) bool { return !pulled.Changed })
 	if len(p.byService) == 0 {
 		err := os.RemoveAll(p.file)
-		_ = os.Remove(filepath.Dir(p.file)) // fails if another cluster has a file there
+		_ = os.Remove(filepath.Dir(p.file)) // fails harmlessly if the directory has another cluster's file
 		return err
 	}
 	if err := os.MkdirAll(filepath.Dir(p.file), 0o700); err != nil {
 		return err
 	}
-	raw, _ := json.Marshal(p.byService) // plain data always encodes
+	raw, _ := json.Marshal(p.byService) // marshalling these plain structs cannot fail
 	return durable.WriteFile(p.file, raw, 0o600)
 }
 
-// usePulledImages has the services that would keep their images take the pulled ones instead.
+// usePulledImages makes services that would keep their deployed image use the image from an earlier pull instead.
 func (op *operation) usePulledImages(ctx context.Context, m *client.Model) (err error) {
-	if _, err := os.Stat(op.pulledDir()); err != nil || !op.project.keepsProjects && !op.options.isUp {
+	if _, err := os.Stat(op.pendingPullsDir()); err != nil || !op.project.keepsProjects && !op.options.isUp {
 		return nil
 	}
-	if op.pulled, err = op.openPulledImages(ctx); err != nil {
+	if op.pulled, err = op.loadPendingPulls(ctx); err != nil {
 		return err
 	}
 	m.PulledImages = map[string]string{}
@@ -89,8 +88,7 @@ func (op *operation) usePulledImages(ctx context.Context, m *client.Model) (err 
 	return nil
 }
 
-// forgetPulledImages drops those that the accepted deployment has used. If it is rolled back, the next up keeps the image that
-// runs again.
+// forgetPulledImages drops the pulled images that the accepted deployment uses. So after a rollback, the next up keeps the restored image.
 func (op *operation) forgetPulledImages() {
 	if op.pulled == nil {
 		return

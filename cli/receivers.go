@@ -35,7 +35,7 @@ func newReceiverCommand(c *console) *cobra.Command {
 		Args:              noArguments,
 		ValidArgsFunction: cobra.NoFileCompletions,
 		RunE: c.withAlerts(func(_ *cobra.Command, _ *api.Client, all api.Alerts, _ []string) error {
-			return c.printEither(all.Receivers, renderReceivers(all.Receivers, c.now(), c.paint(), c.wrapWidth()))
+			return c.printJSONOrText(all.Receivers, renderReceivers(all.Receivers, c.now(), c.paint(), c.wrapWidth()))
 		}),
 	}
 	cmd.AddCommand(newReceiverAddCommand(c), list,
@@ -47,7 +47,7 @@ func newReceiverCommand(c *console) *cobra.Command {
 
 func renderReceivers(receivers []api.Receiver, now time.Time, p painter, width int) string {
 	if len(receivers) == 0 {
-		return noReceivers
+		return noReceiversMessage
 	}
 	var rows [][]string
 	for _, r := range receivers {
@@ -101,14 +101,14 @@ func newReceiverChangeCommand(c *console, verb, short string, change func(*api.C
 				}
 				c.sayf("The receiver %s is %sd.", oneLine(name), verb)
 			}
-			return c.printEither(map[string][]string{verb + "d": names}, "")
+			return c.printJSONOrText(map[string][]string{verb + "d": names}, "")
 		}),
 	}
 	cmd.Flags().BoolVar(&every, "all", false, verb+" all receivers")
 	return cmd
 }
 
-// receiverFiles name the files with the parts of an endpoint.
+// receiverFiles holds the paths of the files with an alert receiver's URL, secret and CA certificate.
 type receiverFiles struct{ url, secret, ca string }
 
 func newReceiverAddCommand(c *console) *cobra.Command {
@@ -132,7 +132,7 @@ func newReceiverAddCommand(c *console) *cobra.Command {
 		Args:              between(2, -1),
 		ValidArgsFunction: cobra.NoFileCompletions,
 		RunE: c.withClient(func(cmd *cobra.Command, client *api.Client, args []string) error {
-			if err := receiverArguments(&req, args); err != nil {
+			if err := parseReceiverArgs(&req, args); err != nil {
 				return err
 			}
 			if err := files.read(cmd.Context(), c, &req); err != nil {
@@ -146,7 +146,7 @@ func newReceiverAddCommand(c *console) *cobra.Command {
 			if added.SigningKey != "" {
 				text += "Messages to this receiver are signed with this key, which is not shown again:\n" + added.SigningKey + "\n"
 			}
-			return c.printEither(added, text)
+			return c.printJSONOrText(added, text)
 		}),
 	}
 	flags := cmd.Flags()
@@ -163,8 +163,8 @@ func newReceiverAddCommand(c *console) *cobra.Command {
 	return cmd
 }
 
-// receiverArguments repeats no argument in its errors: a misplaced one may be a secret URL.
-func receiverArguments(req *api.ReceiverRequest, args []string) error {
+// parseReceiverArgs fills req from the arguments of "receiver add". Its errors quote no argument, because a misplaced one may be a secret URL.
+func parseReceiverArgs(req *api.ReceiverRequest, args []string) error {
 	kind, rest := state.ReceiverKind(args[1]), args[2:]
 	req.Name, req.Kind = args[0], args[1]
 	switch {
@@ -211,7 +211,7 @@ func (f receiverFiles) read(ctx context.Context, c *console, req *api.ReceiverRe
 	return err
 }
 
-// readSettingFile returns the text of a file, of standard input for "-", and nothing for "".
+// readSettingFile returns the trimmed text of a file. The name "-" reads standard input, and "" returns an empty string.
 func (c *console) readSettingFile(ctx context.Context, file, what string) (_ string, err error) {
 	var text []byte
 	switch file {
@@ -227,7 +227,7 @@ func (c *console) readSettingFile(ctx context.Context, file, what string) (_ str
 		text, err = textfile.ReadFile(file, state.MaxSecret)
 	}
 	if e, ok := errors.AsType[*fs.PathError](err); ok {
-		err = e.Err // the secret itself may have been given as the path
+		err = e.Err // omit the path, because the user may have passed the secret itself as the path
 	}
 	if err = cmp.Or(err, textfile.CheckUTF8(text)); err != nil {
 		return "", usagef("", "read the file with the %s: %v", what, err)

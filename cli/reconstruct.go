@@ -74,7 +74,7 @@ func rebuild[R any](c *console, cmd *cobra.Command, client *api.Client, b rebuil
 	if err != nil {
 		return err
 	}
-	c.sayContext()
+	c.printContext()
 	b.render(c.talk(), look, c.paint(), c.wrapWidth())
 	if !b.yes {
 		if err := c.confirm(cmd.Context(), b.question); err != nil {
@@ -138,7 +138,7 @@ func (c *console) awaitLeader(cmd *cobra.Command, client *api.Client) error {
 			return cmd.Context().Err()
 		case <-late:
 			return &api.Error{Code: api.CodeNoQuorum, Message: fmt.Sprintf("the rebuilt cluster still has no leader after %v", reconstructedWithin), Hint: "See the agent's log."}
-		case <-time.After(firstPause):
+		case <-time.After(firstPollInterval):
 		}
 	}
 }

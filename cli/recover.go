@@ -39,7 +39,7 @@ func newRecoverCommand(c *console) *cobra.Command {
 		Args:              noArguments,
 		ValidArgsFunction: cobra.NoFileCompletions,
 		RunE: c.withClient(func(cmd *cobra.Command, client *api.Client, _ []string) error {
-			if site.meant() {
+			if site.hasAnyFlag() {
 				return site.run(cmd.Context(), client, &key, yes)
 			}
 			return rebuild(c, cmd, client, rebuilding[api.Recovery]{

@@ -20,11 +20,11 @@ const recoverSiteHelp = "With --from, the command has a different purpose: it re
 	"may have fewer nodes, and the nodes may have other names. The command first shows a preview. It never changes a system that\n" +
 	"already exists. If you run the command again, it resumes where it stopped. See docs/guides/BACKUP.md."
 
-// siteRecovery is recover --from.
+// siteRecovery implements "recover --from", which restores a lost cluster from its backups.
 type siteRecovery struct {
 	*console
-	flags   *pflag.FlagSet // those that only it has
-	from    backupSource
+	flags   *pflag.FlagSet // the flags that apply only to recover --from
+	from    backupSourceFlags
 	req     api.SiteRecoveryRequest
 	dryRun  bool
 	timeout time.Duration
@@ -41,8 +41,8 @@ func newSiteRecovery(c *console) *siteRecovery {
 	return r
 }
 
-// meant reports whether any of its flags was given. None of them may lead to the other kind of recovery.
-func (r *siteRecovery) meant() (given bool) {
+// hasAnyFlag reports whether any flag of "recover --from" was given. Such a command must never fall through to the other kind of recovery.
+func (r *siteRecovery) hasAnyFlag() (given bool) {
 	r.flags.VisitAll(func(f *pflag.Flag) { given = given || f.Changed })
 	return given
 }
@@ -55,14 +55,14 @@ func (r *siteRecovery) run(ctx context.Context, client *api.Client, key *recover
 		return err
 	}
 	r.req.DryRun = true
-	preview, err := r.send(ctx, client)
+	preview, err := r.sendRequest(ctx, client)
 	if err != nil {
 		return err
 	}
-	r.sayContext()
+	r.printContext()
 	renderSiteRecovery(r.talk(), preview, r.now(), r.paint(), r.wrapWidth())
 	if r.dryRun {
-		return r.conclude(preview, foreseen(preview.Systems))
+		return r.printResult(preview, predictedFailures(preview.Systems))
 	}
 	if !yes {
 		if err := r.confirm(ctx, "Recover?"); err != nil {
@@ -70,7 +70,7 @@ func (r *siteRecovery) run(ctx context.Context, client *api.Client, key *recover
 		}
 	}
 	r.req.DryRun, r.req.Backup = false, preview.Backup.ID
-	done, err := r.send(ctx, client)
+	done, err := r.sendRequest(ctx, client)
 	if err != nil {
 		e := *explain(err)
 		e.Hint = strings.TrimSpace(e.Hint + " To resume the recovery, repeat the command on this or another manager.")
@@ -81,11 +81,11 @@ func (r *siteRecovery) run(ctx context.Context, client *api.Client, key *recover
 			renderRecoveredSystem(r.talk(), sys, r.now(), r.paint(), r.wrapWidth())
 		}
 	}
-	return r.conclude(done, r.awaitAll(ctx, client, done.Systems))
+	return r.printResult(done, r.awaitAll(ctx, client, done.Systems))
 }
 
-func (r *siteRecovery) send(ctx context.Context, client *api.Client) (result api.SiteRecovery, _ error) {
-	meter := r.downloads()
+func (r *siteRecovery) sendRequest(ctx context.Context, client *api.Client) (result api.SiteRecovery, _ error) {
+	meter := r.newDownloadProgress()
 	defer meter.end()
 	for ev, err := range client.RecoverSite(ctx, r.req) {
 		switch {
@@ -100,8 +100,8 @@ func (r *siteRecovery) send(ctx context.Context, client *api.Client) (result api
 	return result, nil
 }
 
-// conclude fails unless all that ran before serves again, so that a script can judge a fire drill.
-func (r *siteRecovery) conclude(result api.SiteRecovery, failures []string) error {
+// printResult prints the outcome, and fails unless everything that ran before runs again, so that a script can test a recovery.
+func (r *siteRecovery) printResult(result api.SiteRecovery, failures []string) error {
 	switch {
 	case r.json:
 		err := r.printJSON(struct {

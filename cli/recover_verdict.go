@@ -14,27 +14,27 @@ import (
 	"github.com/isonomia-mesh/isonomia/node/client"
 )
 
-// This file judges whether a recovered system has come back, by the problems that status shows.
+// This file decides whether a system recovered from a backup is working again, based on the problems in its status.
 
 const (
-	// stuckPatience is how long a system may fail before the command gives up. A server may still be replaying its log, and
-	// a node may not have noticed the remedy yet.
-	stuckPatience = time.Minute
-	// steadyFor is how long a system must be well. A program may end just after it was ready.
-	steadyFor = 3 * time.Second
-	lookEvery = 500 * time.Millisecond
+	// recoveryFailureTimeout is how long a recovered system may keep failing before the command gives up. A database may still be replaying its log,
+	// and a node may not have noticed a fix yet.
+	recoveryFailureTimeout = time.Minute
+	// recoveryStableTime is how long a recovered system must stay healthy, because a program may exit just after it became ready.
+	recoveryStableTime   = 3 * time.Second
+	recoveryPollInterval = 500 * time.Millisecond
 )
 
-// foreseen returns the failures that the plan of a recovery has.
-func foreseen(systems []api.RecoveredSystem) (failures []string) {
+// predictedFailures returns the failures that the preview of a recovery already shows.
+func predictedFailures(systems []api.RecoveredSystem) (failures []string) {
 	for _, sys := range systems {
-		failures = append(failures, shortfalls(sys)...)
+		failures = append(failures, predictedSystemFailures(sys)...)
 	}
 	return failures
 }
 
-// shortfalls returns what a system's plan lacks. Failures that name an obstacle come first, and each obstacle once.
-func shortfalls(sys api.RecoveredSystem) []string {
+// predictedSystemFailures lists what a system's recovery plan cannot restore. Failures that name a cause come first, and each cause appears once.
+func predictedSystemFailures(sys api.RecoveredSystem) []string {
 	if sys.Action == api.RecoveryRefuse {
 		return []string{sys.Name + ": " + sys.Reason}
 	}
@@ -61,24 +61,24 @@ func shortfalls(sys api.RecoveredSystem) []string {
 	return append(causes, others...)
 }
 
-// awaitAll watches the systems start, and returns why some do not serve. It takes what has been mended out of their plans.
+// awaitAll waits for the recovered systems to start, and returns their failures. It clears predicted failures in systems that were fixed.
 func (r *siteRecovery) awaitAll(ctx context.Context, node *api.Client, systems []api.RecoveredSystem) (failures []string) {
 	for _, sys := range systems {
 		if sys.Action == api.RecoveryRefuse {
-			failures = append(failures, shortfalls(sys)...)
+			failures = append(failures, predictedSystemFailures(sys)...)
 			continue
 		}
 		r.sayf("Starting system %s.", oneLine(sys.Name))
 		last, err := r.await(ctx, node, sys)
 		fmt.Fprint(r.talk(), renderProblems(fatalProblems(last), sys.Name, r.now(), r.paint(), r.wrapWidth()))
-		if failures = append(failures, remaining(sys, last)...); err != nil {
+		if failures = append(failures, remainingFailures(sys, last)...); err != nil {
 			failures = append(failures, sys.Name+": "+explain(err).Message)
 		}
 	}
 	return failures
 }
 
-// await shows a system's progress until it is well or given up, and returns its last status. An error means that there is no verdict.
+// await shows a system's progress until it is healthy or has failed for too long, and returns its last status. An error means the outcome is unknown.
 func (r *siteRecovery) await(ctx context.Context, node *api.Client, sys api.RecoveredSystem) (last api.Status, err error) {
 	looking, stop := context.WithCancel(ctx)
 	if r.timeout > 0 {
@@ -89,21 +89,21 @@ func (r *siteRecovery) await(ctx context.Context, node *api.Client, sys api.Reco
 	go func() {
 		defer close(watched)
 		d := &client.Deployment{DeployReply: api.DeployReply{System: sys.Name, Intent: sys.Intent, Generation: 1}, Kind: restoreKind}
-		if ev, err := r.watch(looking, node, d, 0); ev.Outcome == api.OutcomeSuperseded { // else it only shows the progress
+		if ev, err := r.watch(looking, node, d, 0); ev.Outcome == api.OutcomeSuperseded { // any other outcome is ignored, since the watcher only shows progress
 			replaced = err
 			stop()
 		}
 	}()
 	defer func() { stop(); <-watched }()
-	t, answered := newProbation(sys), r.now()
-	for ; looking.Err() == nil; wait.For(looking, lookEvery) {
+	t, answered := newRecoveryWait(sys), r.now()
+	for ; looking.Err() == nil; wait.For(looking, recoveryPollInterval) {
 		status, err := node.Status(looking, sys.Name, true)
 		switch {
 		case err == nil:
-			if last, answered = status, r.now(); t.over(status, answered) {
+			if last, answered = status, r.now(); t.isOver(status, answered) {
 				return last, nil
 			}
-		case r.now().Sub(answered) > stuckPatience:
+		case r.now().Sub(answered) > recoveryFailureTimeout:
 			return last, err
 		}
 	}
@@ -112,71 +112,71 @@ func (r *siteRecovery) await(ctx context.Context, node *api.Client, sys api.Reco
 		return last, replaced
 	case ctx.Err() != nil:
 		return last, &api.Error{Code: api.CodeFailed, Message: "stopped watching; the recovery continues in the background"}
-	case isWell(last):
+	case isSystemRecovered(last):
 		return last, nil
 	}
 	return last, &api.Error{Code: api.CodeFailed, Message: fmt.Sprintf("the system has not come up within %s; the recovery continues in the background", r.timeout)}
 }
 
-// probation decides when the wait for a system ends. The cluster itself retries for ever.
-type probation struct {
-	patience            time.Duration
-	wellSince, illSince time.Time // zero while it is not
-	restarts            int
+// recoveryWait decides when the command stops waiting for a recovered system. The cluster itself retries forever.
+type recoveryWait struct {
+	failureTimeout             time.Duration
+	healthySince, failingSince time.Time // each is zero while the system is not in that condition
+	restarts                   int
 }
 
-func newProbation(sys api.RecoveredSystem) *probation {
+func newRecoveryWait(sys api.RecoveredSystem) *recoveryWait {
 	if sys.Action == api.RecoveryCreate && slices.ContainsFunc(sys.Services, func(s api.RecoveredService) bool { return s.Unplaced || s.CannotCommit }) {
-		return &probation{patience: steadyFor} // waiting installs nothing
+		return &recoveryWait{failureTimeout: recoveryStableTime} // a missing node or replica will not appear by waiting
 	}
-	return &probation{patience: stuckPatience}
+	return &recoveryWait{failureTimeout: recoveryFailureTimeout}
 }
 
-// over takes each status, and reports whether it is the last one.
-func (t *probation) over(s api.Status, now time.Time) bool {
+// isOver processes the system's next status, and reports whether the wait has ended.
+func (t *recoveryWait) isOver(s api.Status, now time.Time) bool {
 	before := t.restarts
 	t.restarts = 0
 	for _, in := range s.Instances {
 		t.restarts += in.Restarts
 	}
-	if isWell(s) && t.restarts == before { // illSince stays: a crash loop has good moments
-		t.wellSince = cmp.Or(t.wellSince, now)
-		return now.Sub(t.wellSince) >= steadyFor
+	if isSystemRecovered(s) && t.restarts == before { // keep failingSince, because a crash loop looks healthy at times
+		t.healthySince = cmp.Or(t.healthySince, now)
+		return now.Sub(t.healthySince) >= recoveryStableTime
 	}
-	t.wellSince = time.Time{}
+	t.healthySince = time.Time{}
 	switch {
-	case isBusy(s) && s.Outcome != api.OutcomeStuck:
-		t.illSince = time.Time{}
+	case hasWorkInProgress(s) && s.Outcome != api.OutcomeStuck:
+		t.failingSince = time.Time{}
 	case len(fatalProblems(s)) > 0:
-		// Another attempt does not begin the wait anew, but is seen to its end.
-		t.illSince = cmp.Or(t.illSince, now)
-		return now.Sub(t.illSince) >= t.patience && !isBusy(s)
+		// A retry does not restart the timeout, but the wait does not end while a retry is running.
+		t.failingSince = cmp.Or(t.failingSince, now)
+		return now.Sub(t.failingSince) >= t.failureTimeout && !hasWorkInProgress(s)
 	}
 	return false
 }
 
-// fatalProblems returns the problems of a system with which it has not come back.
+// fatalProblems returns the problems that mean that a recovered system is not working yet.
 func fatalProblems(s api.Status) []api.Problem {
 	return slices.DeleteFunc(slices.Clone(s.Problems), func(p api.Problem) bool {
 		code := health.Code(p.Code)
-		if code == health.FloatingAddressFailing { // as with DNS, a person decides when visitors come to a recovered site
+		if code == health.FloatingAddressFailing { // not fatal: as with DNS, an operator decides when to send clients to the recovered cluster
 			return true
 		}
 		return p.System != s.System || p.Severity != api.SeverityCritical && code != health.DeploymentStuck && code != health.InstanceCrashing
 	})
 }
 
-// lacksReplica reports whether the commits of an instance wait. That becomes a problem only once its replicas have had their time.
+// lacksReplica reports whether an instance's commits are blocked waiting for a replica. Status lists that as a problem only after a delay.
 func lacksReplica(in api.Instance) bool {
 	return in.Strict && !in.Replicated && in.Phase == api.PhaseActive
 }
 
-func isWell(s api.Status) bool {
+func isSystemRecovered(s api.Status) bool {
 	return s.Settled && len(fatalProblems(s)) == 0 && !slices.ContainsFunc(s.Instances, lacksReplica)
 }
 
-// isBusy reports whether work is under way that may take any time, such as loading data, and nothing has failed.
-func isBusy(s api.Status) bool {
+// hasWorkInProgress reports whether work of unbounded length, such as loading data, is in progress, and no instance has failed.
+func hasWorkInProgress(s api.Status) bool {
 	working := func(in api.Instance) bool {
 		fills := func(x api.Replica) bool { return x.Service == in.Service && x.Condition == api.ConditionDeploying }
 		return in.Condition == api.ConditionDeploying && slices.Contains([]string{api.PhasePlanned, api.PhaseRestoring, api.PhaseStarting}, in.Phase) ||
@@ -186,9 +186,9 @@ func isBusy(s api.Status) bool {
 	return slices.ContainsFunc(s.Instances, working) && !slices.ContainsFunc(s.Instances, failed)
 }
 
-// remaining returns the failures of a system whose last status is s: those of its plan that still hold, and the causes
-// of its other problems. It clears the former in sys if they are mended.
-func remaining(sys api.RecoveredSystem, s api.Status) []string {
+// remainingFailures returns a system's failures, given its last status s: the predicted failures that still apply, and the causes of its other
+// problems. It clears the predicted failures in sys that have been fixed.
+func remainingFailures(sys api.RecoveredSystem, s api.Status) []string {
 	explained := map[string]bool{}
 	for i := range sys.Services {
 		x := &sys.Services[i]
@@ -199,7 +199,7 @@ func remaining(sys api.RecoveredSystem, s api.Status) []string {
 			x.Obstacle = ""
 		}
 	}
-	failures := shortfalls(sys)
+	failures := predictedSystemFailures(sys)
 	for _, g := range api.GroupByCause(fatalProblems(s)) {
 		if !explained[g.Cause.Service] {
 			failures = append(failures, sys.Name+": "+g.Cause.Message)

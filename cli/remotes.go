@@ -33,7 +33,7 @@ func newRemoteCommand(c *console) *cobra.Command {
 	return cmd
 }
 
-// remoteFlags are those that add and set share.
+// remoteFlags are the flags shared by "backup remote add" and "backup remote set".
 type remoteFlags struct {
 	req      api.RemoteRequest
 	login    remotelogin.Flags
@@ -52,9 +52,9 @@ func (f *remoteFlags) register(cmd *cobra.Command) {
 	f.login.Register(flags)
 }
 
-// request completes the request, with the login for url unless that is "".
+// request builds the API request from the flags. Unless url is "", it also reads the credentials for that URL.
 func (f *remoteFlags) request(ctx context.Context, c *console, name, url string) (api.RemoteRequest, error) {
-	if !state.ValidName(name) { // it may be a URL with a password, and requests are audited
+	if !state.ValidName(name) { // check locally: the argument may be a URL with a password, and requests are written to the audit log
 		return f.req, usagef("In the name of a remote, use only lower-case letters, digits and hyphens.", "the first argument cannot be the name of a remote")
 	}
 	if err := f.key.read(); err != nil {
@@ -80,7 +80,7 @@ func optionalFlag[T any](into **T, parse func(string) (T, error)) func(string) e
 	}
 }
 
-// parseAge reads a duration that may be in days, weeks or years. It refuses "6m": six months, or six minutes?
+// parseAge parses a duration that may also be in days, weeks, months or years. It rejects "6m", which could mean months or minutes.
 func parseAge(text string) (time.Duration, error) {
 	const day, longest = 24 * time.Hour, 100 * 365 * 24 * time.Hour
 	for suffix, unit := range map[string]time.Duration{"min": time.Minute, "d": day, "w": 7 * day, "mo": 31 * day, "y": 365 * day} {
@@ -96,7 +96,7 @@ func parseAge(text string) (time.Duration, error) {
 	return d, nil
 }
 
-// parseRate reads bytes a second, also as curl takes them: 500k, 2M.
+// parseRate parses a rate in bytes per second. It also accepts curl's notation, such as 500k or 2M.
 func parseRate(text string) (int64, error) {
 	text = strings.TrimSuffix(text, "/s")
 	if strings.TrimRight(text, "kKmMgG") != text {
@@ -135,9 +135,9 @@ func newRemoteAddCommand(c *console) *cobra.Command {
 				return err
 			}
 			if added.ReadOnly {
-				return sayRemote(c, added, "is added, read-only. See isonomia backup list.")
+				return printRemoteChange(c, added, "is added, read-only. See isonomia backup list.")
 			}
-			return sayRemote(c, added, c.hinted("works, and is added. Keep the remote's URL and login in a safe place, together with the recovery key.\nTo back up now: isonomia backup run"))
+			return printRemoteChange(c, added, c.adaptHint("works, and is added. Keep the remote's URL and login in a safe place, together with the recovery key.\nTo back up now: isonomia backup run"))
 		}),
 	}
 	f.register(cmd)
@@ -146,7 +146,7 @@ func newRemoteAddCommand(c *console) *cobra.Command {
 
 func newRemoteSetCommand(c *console) *cobra.Command {
 	var f remoteFlags
-	var consent remoteConsent
+	var consent remoteConfirmFlags
 	var url string
 	var login, writable bool
 	cmd := &cobra.Command{
@@ -191,12 +191,12 @@ func newRemoteSetCommand(c *console) *cobra.Command {
 	return cmd
 }
 
-func setRemote(ctx context.Context, c *console, client *api.Client, consent remoteConsent, req api.RemoteRequest) (err error) {
+func setRemote(ctx context.Context, c *console, client *api.Client, consent remoteConfirmFlags, req api.RemoteRequest) (err error) {
 	change := api.RemotePlanRequest{Set: &req}
 	if consent.dryRun {
 		return showRemotePlan(ctx, c, client, change)
 	}
-	if req.Plan, err = consent.agree(ctx, c, client, change, "Change remote "+req.Name+"?"); err != nil {
+	if req.Plan, err = consent.confirmPlan(ctx, c, client, change, "Change remote "+req.Name+"?"); err != nil {
 		return err
 	}
 	changed, err := client.SetRemote(ctx, req)
@@ -204,12 +204,12 @@ func setRemote(ctx context.Context, c *console, client *api.Client, consent remo
 		return err
 	}
 	if takesOver := req.ReadOnly != nil && !*req.ReadOnly; takesOver {
-		return sayRemote(c, changed, "is written by this cluster now, and by no other cluster.")
+		return printRemoteChange(c, changed, "is written by this cluster now, and by no other cluster.")
 	}
-	return sayRemote(c, changed, "is changed.")
+	return printRemoteChange(c, changed, "is changed.")
 }
 
-// remoteURL returns "" for an unknown remote, which the node then refuses.
+// remoteURL returns the URL of a backup remote. For an unknown remote it returns "", and leaves the error to the next request.
 func remoteURL(ctx context.Context, client *api.Client, name string) (string, error) {
 	all, err := client.Remotes(ctx)
 	if i := slices.IndexFunc(all, func(r api.Remote) bool { return r.Name == name }); i >= 0 {
@@ -218,7 +218,7 @@ func remoteURL(ctx context.Context, client *api.Client, name string) (string, er
 	return "", err
 }
 
-func sayRemote(c *console, r api.RemoteChanged, what string) error {
+func printRemoteChange(c *console, r api.RemoteChanged, what string) error {
 	if c.json {
 		return c.printJSON(r)
 	}
@@ -272,7 +272,7 @@ func renderRemotes(list []api.Remote, now time.Time, p painter, width int) strin
 }
 
 func newRemoteRemoveCommand(c *console) *cobra.Command {
-	var consent remoteConsent
+	var consent remoteConfirmFlags
 	var dropSnapshots bool
 	cmd := &cobra.Command{
 		Use:   "remove NAME",
@@ -290,7 +290,7 @@ func newRemoteRemoveCommand(c *console) *cobra.Command {
 			if err != nil {
 				return err
 			}
-			return sayRemote(c, api.RemoteChanged{Remote: gone, Warnings: []string{}}, "is removed. Its backups stay in "+oneLine(gone.URL))
+			return printRemoteChange(c, api.RemoteChanged{Remote: gone, Warnings: []string{}}, "is removed. Its backups stay in "+oneLine(gone.URL))
 		}),
 	}
 	cmd.Flags().BoolVar(&dropSnapshots, "drop-snapshots", false, "forget the snapshots that exist only on this remote")
@@ -298,12 +298,12 @@ func newRemoteRemoveCommand(c *console) *cobra.Command {
 	return cmd
 }
 
-func removeRemote(ctx context.Context, c *console, client *api.Client, consent remoteConsent, name string, dropSnapshots bool) (api.Remote, error) {
+func removeRemote(ctx context.Context, c *console, client *api.Client, consent remoteConfirmFlags, name string, dropSnapshots bool) (api.Remote, error) {
 	if err := c.needsYes(consent.yes, "backup remote remove"); err != nil {
 		return api.Remote{}, err
 	}
 	question := "Stop backing up to " + oneLine(name) + "? You will need the recovery key to read the backups that are stored there."
-	switch agreed, err := consent.agree(ctx, c, client, api.RemotePlanRequest{Remove: name}, question); {
+	switch agreed, err := consent.confirmPlan(ctx, c, client, api.RemotePlanRequest{Remove: name}, question); {
 	case err != nil:
 		return api.Remote{}, err
 	case !dropSnapshots:

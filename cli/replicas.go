@@ -8,8 +8,8 @@ import (
 	"github.com/isonomia-mesh/isonomia/node/api"
 )
 
-// addReplicas adds those of a service to the table of instances.
-func addReplicas(t *table, replicas []api.Replica, service string, now time.Time, p painter) {
+// addReplicaRows adds a row for each of a service's replicas to the table of instances.
+func addReplicaRows(t *table, replicas []api.Replica, service string, now time.Time, p painter) {
 	for _, x := range replicas {
 		if x.Service != service {
 			continue
@@ -34,7 +34,7 @@ func replicaNote(x api.Replica, now time.Time) string {
 		parts = append(parts, "not compared yet")
 	case x.Mirror && x.Condition == api.ConditionReady:
 		parts = append(parts, "compared "+ago(now, x.Compared)+" ago")
-	case x.Lag == nil || x.Mirror: // its Reason has the progress
+	case x.Lag == nil || x.Mirror: // a mirror's progress is already in Reason
 	case x.Lag.Bytes == 0:
 		parts = append(parts, "no lag")
 	default:
@@ -43,7 +43,7 @@ func replicaNote(x api.Replica, now time.Time) string {
 	return strings.Join(parts, "; ")
 }
 
-// mirrorNotes describes a mirror's disk, or says that an instance has its data there.
+// mirrorNotes returns status notes with a mirror disk's usage, or a note that an instance's data is on a mirror.
 func mirrorNotes(in api.Instance) (notes []string) {
 	if in.Mirrored && in.Managed {
 		return []string{"on the mirror"}
@@ -60,8 +60,8 @@ func mirrorNotes(in api.Instance) (notes []string) {
 	return append(notes, byteSize(in.Mirror.Used)+" of "+byteSize(in.Mirror.Size)+" used")
 }
 
-// unsyncedMirror returns what a deployment says if it ends before its mirror is in sync; else "".
-func unsyncedMirror(s api.Status) string {
+// unsyncedMirrorWarning returns a warning if a deployment has finished before its mirror is in sync, and otherwise "".
+func unsyncedMirrorWarning(s api.Status) string {
 	for _, in := range s.Instances {
 		if in.Mirrored && in.Role == api.RolePrimary && !in.Replicated {
 			return "The mirror is not in sync yet, so its second node cannot take over from " + oneLine(in.Node) + " until both nodes have the same data."

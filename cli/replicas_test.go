@@ -19,7 +19,7 @@ func TestMirrorDuringItsFirstCopy(t *testing.T) {
 	}
 	for _, inSync := range []bool{false, true} {
 		disk.Replicated = inSync
-		if line := unsyncedMirror(api.Status{Instances: []api.Instance{disk}}); strings.Contains(line, "not in sync") == inSync {
+		if line := unsyncedMirrorWarning(api.Status{Instances: []api.Instance{disk}}); strings.Contains(line, "not in sync") == inSync {
 			t.Errorf("in sync is %v, and a deployment says %q", inSync, line)
 		}
 	}

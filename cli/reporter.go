@@ -13,22 +13,22 @@ import (
 )
 
 const (
-	progressEvery = poll.SayEvery
-	firstPause    = 100 * time.Millisecond // between two looks at something that is awaited
+	progressInterval  = poll.SayEvery
+	firstPollInterval = 100 * time.Millisecond // the first interval between polls while waiting
 )
 
-// flows returns the client that makes changes through a node.
+// newFlowClient returns a client.Client, which runs multi-step operations such as deployments through the given node.
 func (c *console) flows(node *api.Client, callbacks client.Progress) *client.Client {
 	return &client.Client{API: node, Progress: callbacks, CacheDir: pack.CacheDir(c.getenv), MaxRetryTime: c.impatience}
 }
 
-// saying returns callbacks for steps without a progress bar.
+// notesOnlyProgress returns progress callbacks that print notes, but show no progress bar.
 func (c *console) saying() client.Progress {
 	return client.Progress{Note: func(text string) { c.sayf("%s", text) }}
 }
 
-// showing returns the callbacks of an upload.
-func (c *console) showing(show progress.Display) client.Progress {
+// uploadProgress returns callbacks that show an upload's notes, build output and progress bars on a display.
+func (c *console) uploadProgress(show progress.Display) client.Progress {
 	var bar progress.Meter
 	return client.Progress{
 		Note:  show.Line,
@@ -58,7 +58,7 @@ func showBuild(show progress.Display, p painter, service string, ev api.BuildEve
 	}
 }
 
-// showProgress is poll.Report on a display.
+// showProgress periodically prints the text from describe on a display, until stop is called. See poll.Report.
 func showProgress(ctx context.Context, show progress.Display, describe func(context.Context) string) (stop func() (last string)) {
 	return poll.Report(ctx, show.Line, describe)
 }

@@ -17,7 +17,7 @@ func TestParseTarget(t *testing.T) {
 		"0001-01-01T00:00:00Z":           "",
 		"":                               "",
 	} {
-		got, err := parseTarget(text, time.FixedZone("", 3600))
+		got, err := parseRestoreTime(text, time.FixedZone("", 3600))
 		if (err != nil) != (want == "") || err == nil && got.UTC().Format("15:04:05.999999") != want {
 			t.Errorf("%q: %v, %v; want %q", text, got, err, want)
 		}

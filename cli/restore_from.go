@@ -13,25 +13,25 @@ import (
 	"github.com/isonomia-mesh/isonomia/node/api"
 )
 
-// restoreSource has the flags with which restore takes its snapshots from elsewhere.
-type restoreSource struct {
+// restoreSourceFlags make restore take its data from another system, a backup, or a point in time.
+type restoreSourceFlags struct {
 	system, backup, remote, at string
-	target                     time.Time // at, once it is checked
+	target                     time.Time // the value of --at, as parsed by check
 }
 
-func (s *restoreSource) register(cmd *cobra.Command) {
+func (s *restoreSourceFlags) register(cmd *cobra.Command) {
 	cmd.Flags().StringVar(&s.system, "from-system", "", "restore from the service with the same name in another `SYSTEM` (deployed project)")
 	cmd.Flags().StringVar(&s.backup, "from-backup", "", "restore from the backup with this `ID`; a time or \"latest\" also selects a backup")
 	cmd.Flags().StringVar(&s.at, "at", "", "restore a PostgreSQL server, or one of its databases, to this point in `TIME`")
 	cmd.Flags().StringVar(&s.remote, "remote", "", "with --from-backup: `NAME` of the backup remote, if there are several")
 }
 
-func (s restoreSource) given() bool { return s != restoreSource{} }
+func (s restoreSourceFlags) isSet() bool { return s != restoreSourceFlags{} }
 
-// check refuses an empty value, as from an unset variable: it would restore other data than were meant.
-func (s *restoreSource) check(cmd *cobra.Command) (err error) {
+// check validates the flags. It rejects empty values, such as from an unset shell variable, which would restore the wrong data.
+func (s *restoreSourceFlags) check(cmd *cobra.Command) (err error) {
 	if cmd.Flags().Changed("at") {
-		if s.target, err = parseTarget(s.at, time.Local); err != nil {
+		if s.target, err = parseRestoreTime(s.at, time.Local); err != nil {
 			return err
 		}
 	}
@@ -44,18 +44,18 @@ func (s *restoreSource) check(cmd *cobra.Command) (err error) {
 		return usagef("isonomia snapshots shows the periods that can be restored", "--at cannot be combined with --dry-run or --node")
 	case s.remote != "" && s.backup == "":
 		return usagef("add --from-backup latest", "--remote selects the remote that stores a backup, so it needs --from-backup")
-	case s.given() && changed("dry-run"):
+	case s.isSet() && changed("dry-run"):
 		return usagef("the plan can be made only after the snapshot is copied, and a dry run copies nothing", "--dry-run cannot be combined with --from-system or --from-backup")
-	case s.given() && changed("node"):
+	case s.isSet() && changed("node"):
 		return usagef("restore first, and then move the service", "--node cannot be combined with --from-system or --from-backup")
 	}
 	return nil
 }
 
-// restores returns a request for each store that the command means. how has what they share.
-func (s restoreSource) restores(ctx context.Context, client *api.Client, how api.RestoreRequest, args []string, together bool) ([]api.RestoreRequest, error) {
+// buildRestores returns a restore request for each volume or database that the command selects. how holds the settings common to all.
+func (s restoreSourceFlags) buildRestores(ctx context.Context, client *api.Client, how api.RestoreRequest, args []string, together bool) ([]api.RestoreRequest, error) {
 	if how.TakeOver && len(args) == 0 {
-		return strandedRestores(ctx, client, how.System, how.Force)
+		return takeOverRequests(ctx, client, how.System, how.Force)
 	}
 	if together {
 		return restoresTogether(ctx, client, how.System, args)
@@ -66,15 +66,15 @@ func (s restoreSource) restores(ctx context.Context, client *api.Client, how api
 	}
 	wanted[0].TakeOver = how.TakeOver
 	wanted[0].Force = how.Force
-	if s.given() { // their copies are paired
+	if s.isSet() { // copySnapshots pairs them later, once the snapshots are copied
 		return wanted, nil
 	}
-	return pairRestores(ctx, client, wanted)
+	return groupRestoreRequests(ctx, client, wanted)
 }
 
-// requests returns a restore of the named service, or of all with managed state.
-func (s restoreSource) requests(ctx context.Context, client *api.Client, system string, args []string) (all []api.RestoreRequest, _ error) {
-	if !s.given() || len(args) == 1 {
+// requests returns a restore request for the named service, or for every service with managed data if none is named.
+func (s restoreSourceFlags) requests(ctx context.Context, client *api.Client, system string, args []string) (all []api.RestoreRequest, _ error) {
+	if !s.isSet() || len(args) == 1 {
 		return restoreRequests(ctx, client, system, args)
 	}
 	services, err := managedServices(ctx, client, system)
@@ -87,9 +87,9 @@ func (s restoreSource) requests(ctx context.Context, client *api.Client, system 
 	return all, err
 }
 
-// describe says, for the question, which data go where.
-func (s restoreSource) describe(system string) string {
-	if !s.given() {
+// describe returns the part of the confirmation prompt that says where the data comes from, and which system receives it.
+func (s restoreSourceFlags) describe(system string) string {
+	if !s.isSet() {
 		return ""
 	}
 	text := fmt.Sprintf(" in system %s with the data of system %s", system, cmp.Or(s.system, system))
@@ -102,14 +102,14 @@ func (s restoreSource) describe(system string) string {
 	return text
 }
 
-// warn shows what else comes along with the data of another system.
-func (s restoreSource) warn(ctx context.Context, c *console, client *api.Client, wanted []api.RestoreRequest) error {
+// warnOfSideEffects prints the node's warnings about what else is copied along with another system's data.
+func (s restoreSourceFlags) warnOfSideEffects(ctx context.Context, c *console, client *api.Client, wanted []api.RestoreRequest) error {
 	if s.system == "" {
 		return nil
 	}
 	for _, req := range wanted {
 		shown, err := client.PlanCopySnapshot(ctx, api.CopySnapshotRequest{System: req.System, Service: req.Service, FromSystem: s.system})
-		if code := api.CodeOf(err); code == api.CodeNotFound || code == api.CodeConflict { // an earlier release, or the copy reports it
+		if code := api.CodeOf(err); code == api.CodeNotFound || code == api.CodeConflict { // the node is too old, or the copy itself will report the error
 			continue
 		}
 		if err != nil {
@@ -120,13 +120,13 @@ func (s restoreSource) warn(ctx context.Context, c *console, client *api.Client,
 	return nil
 }
 
-// copy makes all copies before anything is restored, and returns the restores of those. Of several services, those that
-// did not exist in the source are skipped, and so are the databases of a server that it has.
-func (s restoreSource) copy(ctx context.Context, c *console, client *api.Client, wanted []api.RestoreRequest) (copied []api.RestoreRequest, err error) {
-	if !s.given() {
+// copySnapshots copies all source snapshots into this system before anything is restored, and returns the requests that restore the copies. With
+// several services, it skips those that the source lacks, and databases whose server is restored as a whole.
+func (s restoreSourceFlags) copySnapshots(ctx context.Context, c *console, client *api.Client, wanted []api.RestoreRequest) (copied []api.RestoreRequest, err error) {
+	if !s.isSet() {
 		return wanted, nil
 	}
-	wanted, carriers, err := serversFirst(ctx, client, wanted)
+	wanted, carriers, err := sortServersFirst(ctx, client, wanted)
 	if err != nil {
 		return nil, err
 	}
@@ -160,11 +160,11 @@ func (s restoreSource) copy(ctx context.Context, c *console, client *api.Client,
 	if len(copied) == 0 {
 		return nil, err
 	}
-	return pairRestores(ctx, client, copied)
+	return groupRestoreRequests(ctx, client, copied)
 }
 
-// serversFirst puts the restores of carried databases last, and returns the server of each.
-func serversFirst(ctx context.Context, client *api.Client, wanted []api.RestoreRequest) (_ []api.RestoreRequest, carriers map[string]string, _ error) {
+// sortServersFirst puts databases after the servers that host them, and returns the server of each such database.
+func sortServersFirst(ctx context.Context, client *api.Client, wanted []api.RestoreRequest) (_ []api.RestoreRequest, carriers map[string]string, _ error) {
 	if len(wanted) == 1 {
 		return wanted, nil, nil
 	}

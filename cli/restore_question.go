@@ -10,20 +10,20 @@ import (
 	"github.com/isonomia-mesh/isonomia/node/api"
 )
 
-// askRestore names the data that each service would get, and waits for a yes. It binds the requests to those data.
-func (c *console) askRestore(ctx context.Context, client *api.Client, wanted []api.RestoreRequest, from *restoreSource) error {
+// confirmRestore shows which snapshot each service would get, and asks for confirmation. It pins the requests to the snapshots shown.
+func (c *console) confirmRestore(ctx context.Context, client *api.Client, wanted []api.RestoreRequest, from *restoreSourceFlags) error {
 	if err := c.needsYes(false, "restore"); err != nil {
 		return err
 	}
-	if from.given() {
-		c.bindToBackup(ctx, client, from)
+	if from.isSet() {
+		c.pinBackup(ctx, client, from)
 	}
 
 	var warnings []string
-	for i := 0; i < len(wanted) && !from.given(); i++ {
+	for i := 0; i < len(wanted) && !from.isSet(); i++ {
 		req := &wanted[i]
 		shown, err := client.PlanRestore(ctx, *req)
-		if hasNoPlans(err) {
+		if isPlanUnsupported(err) {
 			break
 		}
 		if err != nil {
@@ -33,7 +33,7 @@ func (c *console) askRestore(ctx context.Context, client *api.Client, wanted []a
 			req.Generation = shown.Generation
 			return c.confirm(ctx, oneLine(shown.Summary+ageNote(shown.At, c.now())+"?"))
 		}
-		if req.TakeOver { // a number would forbid a fall-back, and undo newer writes if the node is back
+		if req.TakeOver { // setting Generation would prevent a fallback, and would undo newer writes if the node has come back
 			req.Planned = &api.RestoreSource{Generation: shown.Generation, Promotion: shown.Promotion}
 		} else {
 			req.Generation = shown.Generation
@@ -47,18 +47,18 @@ func (c *console) askRestore(ctx context.Context, client *api.Client, wanted []a
 	slices.Sort(warnings)
 	fmt.Fprint(c.talk(), renderWarnings(slices.Compact(warnings), c.paint(), c.wrapWidth()))
 	if wanted[0].TakeOver {
-		return c.confirm(ctx, fmt.Sprintf("Continue %s from a snapshot on another node? %s", c.labels.In(strings.Join(restoredServices(wanted), ", ")), leftOnOldNode))
+		return c.confirm(ctx, fmt.Sprintf("Continue %s from a snapshot on another node? %s", c.labels.In(strings.Join(restoredServices(wanted), ", ")), leftOnOldNodeNote))
 	}
 	return c.confirm(ctx, fmt.Sprintf("Replace the data of %s%s? The current data is kept as a snapshot.", c.labels.In(strings.Join(restoredServices(wanted), ", ")), from.describe(wanted[0].System)))
 }
 
-const leftOnOldNode = "Newer data stays on the old node, where the service may still be running."
+const leftOnOldNodeNote = "Newer data stays on the old node, where the service may still be running."
 
 func takeOverQuestion(shown api.ActionPlan, now time.Time) string {
 	if shown.Promotion != nil {
 		return fmt.Sprintf("%s (%s)?", oneLine(shown.Summary), shown.Promotion.Loss())
 	}
-	return fmt.Sprintf("%s%s, on another node? %s", oneLine(shown.Summary), ageNote(shown.At, now), leftOnOldNode)
+	return fmt.Sprintf("%s%s, on another node? %s", oneLine(shown.Summary), ageNote(shown.At, now), leftOnOldNodeNote)
 }
 
 func ageNote(at, now time.Time) string {
@@ -68,8 +68,8 @@ func ageNote(at, now time.Time) string {
 	return fmt.Sprintf(" (%s old)", ago(now, at))
 }
 
-// bindToBackup names the backup that --from-backup means now, and keeps to it. The copy reports what is wrong with the flag.
-func (c *console) bindToBackup(ctx context.Context, client *api.Client, from *restoreSource) {
+// pinBackup resolves --from-backup to a backup ID, and prints its age. An invalid value is reported later, when the snapshot is copied.
+func (c *console) pinBackup(ctx context.Context, client *api.Client, from *restoreSourceFlags) {
 	if from.backup == "" || from.at != "" {
 		return
 	}

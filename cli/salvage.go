@@ -44,7 +44,7 @@ func newSnapshotSalvageCommand(c *console) *cobra.Command {
 			if c.json {
 				return c.printJSON(found)
 			}
-			c.saySalvage(req, found)
+			c.printSalvageResult(req, found)
 			return nil
 		}),
 	}
@@ -61,7 +61,7 @@ var salvageStatuses = map[api.SalvageStatus]string{
 	api.SalvageJournal: "left out: a database's journal",
 }
 
-func (c *console) saySalvage(req api.SalvageRequest, found api.Salvage) {
+func (c *console) printSalvageResult(req api.SalvageRequest, found api.Salvage) {
 	for _, loss := range found.Losses {
 		c.sayf("%s.", oneLine(loss))
 	}
@@ -75,14 +75,14 @@ func (c *console) saySalvage(req api.SalvageRequest, found api.Salvage) {
 	case found.Whole:
 		c.sayf("This kind of data cannot be brought back file by file. To load the whole saved copy elsewhere: isonomia snapshots export %s", snapshot)
 	case found.Generation != 0:
-		c.saySalvagedFiles(snapshot, found)
+		c.printSalvagedFiles(snapshot, found)
 	}
 	if len(found.Losses) > 0 {
 		c.sayf("When you are done: isonomia snapshots salvage %s --dismiss", oneLine(req.Service))
 	}
 }
 
-func (c *console) saySalvagedFiles(snapshot string, found api.Salvage) {
+func (c *console) printSalvagedFiles(snapshot string, found api.Salvage) {
 	if len(found.Files) == 0 {
 		c.sayf("%s has no new or changed file.", snapshot)
 		return
@@ -106,7 +106,7 @@ func (c *console) saySalvagedFiles(snapshot string, found api.Salvage) {
 	}
 }
 
-// startEmpty is restore --empty.
+// startEmpty implements "restore --empty", which starts a service without its data.
 func (c *console) startEmpty(ctx context.Context, client *api.Client, req api.StartEmptyRequest, yes bool) error {
 	if req.DryRun {
 		return showDryRun(ctx, c, client.StartEmpty, req)

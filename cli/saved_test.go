@@ -40,9 +40,7 @@ func TestFilesAsSavedGiveTheSameResult(t *testing.T) {
 		fromShell, shellErr := readToken("", "", func(string) string { return strings.ReplaceAll(files["token"], "\x00", "") })
 		key := recoveryKey{file: at("token")}
 		for _, err := range []error{op.readModel(t.Context(), at("m")), cfgErr, tokenErr, shellErr, key.read()} {
-			if err != nil {
-				t.Fatal(err)
-			}
+			testkit.Check(t, err)
 		}
 		invoke(t, nil, []string{"config", "fmt", "--check", at("m")}).want(t, 0)
 		ids := invoke(t, n, []string{"ids", "import", at("ids.nix")})
@@ -73,9 +71,7 @@ func TestIgnoredFilesAreAsIfAbsent(t *testing.T) {
 	maps.Copy(kept, map[string]string{".isonomiaignore": ".env\nbefore\nlater/\nbad.*\n", ".env": "x", "bad.tmpl": "${", "before/a.tmpl": "x", "later/c.tmpl": "x", "later/.env": "x"})
 	writeFiles(t, dir, kept)
 	op, out := newOperation(n)
-	if err := op.readModel(t.Context(), dir); err != nil {
-		t.Fatal(err)
-	}
+	testkit.Check(t, op.readModel(t.Context(), dir))
 	if want, err := store.PutTree(t.Context(), bare); err != nil || op.req.Packages["b"] != want.Root.String() {
 		t.Errorf("packages %v, want %v for b: %v", op.req.Packages, want.Root, err)
 	}

@@ -41,7 +41,7 @@ func newSilenceCommand(c *console) *cobra.Command {
 			if err != nil {
 				return err
 			}
-			return c.printEither(silence, fmt.Sprintf("Silenced for %s: %s.\nTo end the silence sooner: isonomia alerts silence end %s\n", duration(req.For), describeMatch(req.AlertMatch), silence.ID))
+			return c.printJSONOrText(silence, fmt.Sprintf("Silenced for %s: %s.\nTo end the silence sooner: isonomia alerts silence end %s\n", duration(req.For), describeMatch(req.AlertMatch), silence.ID))
 		}),
 	}
 	flags := cmd.Flags()
@@ -64,7 +64,7 @@ func newSilenceListCommand(c *console) *cobra.Command {
 		Args:              noArguments,
 		ValidArgsFunction: cobra.NoFileCompletions,
 		RunE: c.withAlerts(func(_ *cobra.Command, _ *api.Client, all api.Alerts, _ []string) error {
-			return c.printEither(all.Silences, renderSilences(all.Silences, c.now(), c.paint(), c.wrapWidth()))
+			return c.printJSONOrText(all.Silences, renderSilences(all.Silences, c.now(), c.paint(), c.wrapWidth()))
 		}),
 	}
 }
@@ -84,7 +84,7 @@ func newSilenceEndCommand(c *console) *cobra.Command {
 			if err := client.EndSilence(cmd.Context(), system, id); err != nil {
 				return err
 			}
-			return c.printEither(map[string]string{"ended": id}, "The silence "+id+" has ended.\n")
+			return c.printJSONOrText(map[string]string{"ended": id}, "The silence "+id+" has ended.\n")
 		}),
 	}
 }

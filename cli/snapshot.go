@@ -45,7 +45,7 @@ func newSnapshotsCommand(c *console) *cobra.Command {
 				return printList(c, list)
 			}
 			if !latest {
-				defer c.sayOtherCopies(cmd.Context(), client, system, service)
+				defer c.printOtherCopies(cmd.Context(), client, system, service)
 			}
 			if len(list) == 0 && service != "" {
 				c.sayf("There are no snapshots of a service %q. To list the snapshots of all services: isonomia snapshots", service)
@@ -134,7 +134,7 @@ func newSnapshotCommand(c *console) *cobra.Command {
 				return showDryRun(cmd.Context(), c, client.PlanSnapshot, requests...)
 			}
 			var taken []api.SnapshotTaken
-			_, err := inOrder(cmd.Context(), client, api.StepSnapshot, joinSnapshots(cmd.Context(), client, requests), func(first api.SnapshotTaken) {
+			_, err := runSequence(cmd.Context(), client, api.StepSnapshot, groupSnapshotRequests(cmd.Context(), client, requests), func(first api.SnapshotTaken) {
 				for _, s := range append([]api.SnapshotTaken{first}, first.With...) {
 					s.With = nil
 					taken = append(taken, s)
@@ -147,7 +147,7 @@ func newSnapshotCommand(c *console) *cobra.Command {
 				return err
 			}
 			if c.json {
-				return printList(c, inOrderOf(args, taken, func(s api.SnapshotTaken) string { return s.Service }))
+				return printList(c, sortByServiceOrder(args, taken, func(s api.SnapshotTaken) string { return s.Service }))
 			}
 			if len(taken) == 0 {
 				c.sayf("No service of system %s has managed state (data that Isonomia snapshots).", system)
@@ -195,7 +195,7 @@ func snapshotText(s api.SnapshotTaken) string {
 func newRestoreCommand(c *console) *cobra.Command {
 	var system, node string
 	var yes, takeOver, force, dryRun, empty, together bool
-	var from restoreSource
+	var from restoreSourceFlags
 	cmd := &cobra.Command{
 		Use:   "restore [SERVICE[@GENERATION]]",
 		Short: "Restore volumes and databases from a snapshot or backup",
@@ -236,7 +236,7 @@ func newRestoreCommand(c *console) *cobra.Command {
 		},
 		ValidArgsFunction: cobra.NoFileCompletions,
 		RunE: c.withClient(func(cmd *cobra.Command, client *api.Client, args []string) error {
-			if needsService := node != "" || together || takeOver && from.given(); needsService && len(args) == 0 {
+			if needsService := node != "" || together || takeOver && from.isSet(); needsService && len(args) == 0 {
 				return usagef("for example isonomia restore uploads@12 --node n3", "--node, --together, and --take-over from another system or a backup are for one service, and none was named")
 			}
 			if empty && len(args) == 0 {
@@ -262,24 +262,24 @@ func newRestoreCommand(c *console) *cobra.Command {
 			if node != "" {
 				return c.restoreOnto(cmd.Context(), system, args[0], node, yes, dryRun)
 			}
-			wanted, err := from.restores(cmd.Context(), client, api.RestoreRequest{System: system, TakeOver: takeOver, Force: force}, args, together)
+			wanted, err := from.buildRestores(cmd.Context(), client, api.RestoreRequest{System: system, TakeOver: takeOver, Force: force}, args, together)
 			if err != nil {
 				return err
 			}
 			if dryRun {
 				return showDryRun(cmd.Context(), c, client.PlanRestore, wanted...)
 			}
-			if err := from.warn(cmd.Context(), c, client, wanted); err != nil {
+			if err := from.warnOfSideEffects(cmd.Context(), c, client, wanted); err != nil {
 				return err
 			}
 			if !yes {
-				if err := c.askRestore(cmd.Context(), client, wanted, &from); err != nil {
+				if err := c.confirmRestore(cmd.Context(), client, wanted, &from); err != nil {
 					return err
 				}
 			} else if len(wanted) > 1 { // a new backup may appear between their copies
-				c.bindToBackup(cmd.Context(), client, &from)
+				c.pinBackup(cmd.Context(), client, &from)
 			}
-			if wanted, err = from.copy(cmd.Context(), c, client, wanted); err != nil {
+			if wanted, err = from.copySnapshots(cmd.Context(), c, client, wanted); err != nil {
 				return err
 			}
 			if takeOver && !force && !c.json {
@@ -291,7 +291,7 @@ func newRestoreCommand(c *console) *cobra.Command {
 				}
 			})
 			if !c.json {
-				sayWayBack(c, wanted, done)
+				printUndoCommands(c, wanted, done)
 			}
 			switch {
 			case err != nil || !c.json:
@@ -329,7 +329,7 @@ func restoreAll(ctx context.Context, client *api.Client, wanted []api.RestoreReq
 		}
 	}
 	if !wanted[0].TakeOver {
-		_, err = inOrder(ctx, client, api.StepRestore, leadingRestores(wanted), note)
+		_, err = runSequence(ctx, client, api.StepRestore, firstRestoreOfEachGroup(wanted), note)
 		return done, err
 	}
 	for _, req := range wanted {

@@ -20,7 +20,7 @@ import (
 
 // modelFlags adds the flags of commands that read a model.
 func (op *operation) modelFlags(cmd *cobra.Command) {
-	op.composeFlags(cmd)
+	op.addComposeFlags(cmd)
 	op.inputFlags(cmd)
 }
 
@@ -30,7 +30,7 @@ func (op *operation) inputFlags(cmd *cobra.Command) {
 	cmd.Flags().StringArrayVar(&op.inventories, "inventory", nil, "`FILE` with attributes of nodes as JSON, or a program that prints such a file (repeatable)")
 	_ = cmd.MarkFlagFilename("inventory")
 	valueFlags(cmd, &op.given)
-	op.retranslateFlag(cmd)
+	op.addRetranslateFlag(cmd)
 	op.imports.register(cmd)
 	insecureFlag(cmd, &op.insecure)
 	op.givenSystem = func() bool { return cmd.Flags().Changed("system") }
@@ -59,7 +59,7 @@ func (op *operation) readModel(ctx context.Context, dir string) error {
 	if err := op.applyOptions(ctx, m); err != nil {
 		return err
 	}
-	op.dependents = dependentsIn(m.Config)
+	op.dependents = dependentsByService(m.Config)
 	removeImages, err := op.buildImages(ctx, m)
 	defer removeImages()
 	if err != nil {
@@ -107,7 +107,7 @@ func (op *operation) upload(ctx context.Context, m *client.Model) error {
 	}
 	show := op.display()
 	defer show.Close()
-	ch, err := op.flows(op.client, op.showing(show)).Upload(ctx, m, client.UploadOptions{System: op.req.System, Rebuild: op.rebuild,
+	ch, err := op.flows(op.client, op.uploadProgress(show)).Upload(ctx, m, client.UploadOptions{System: op.req.System, Rebuild: op.rebuild,
 		InsecureRegistries: strings.Join(op.insecure, ",")})
 	if err != nil {
 		return err
@@ -122,7 +122,7 @@ func (op *operation) upload(ctx context.Context, m *client.Model) error {
 
 // loadModel reads a model, and renders what the parser says for this terminal.
 func (c *console) loadModel(ctx context.Context, dir string, opts client.LoadOptions) (*client.Model, error) {
-	project, ok := c.compose.options(dir)
+	project, ok := c.compose.loadOptions(dir)
 	if !ok {
 		project.Implied = c.implyCompose(dir)
 	}

@@ -5,30 +5,30 @@ import (
 	"time"
 )
 
-// warnIfStale qualifies a command's answer if it came from a node without a leader. It writes to stderr, also under --json.
+// warnIfStale warns that the command's answer may be out of date, if it came from a node without a leader. It uses stderr, even with --json.
 func (c *console) warnIfStale() {
-	if asOf, stale := c.stale(); stale {
-		fmt.Fprintf(c.err, "%s no leader answers; this is %s\n", painter{c.colorErr}.yellow("warning:"), asKnown(asOf, c.now()))
+	if asOf, stale := c.isAnswerStale(); stale {
+		fmt.Fprintf(c.err, "%s no leader answers; this is %s\n", painter{c.colorErr}.yellow("warning:"), describeStaleness(asOf, c.now()))
 	}
 }
 
-func (c *console) stale() (asOf time.Time, stale bool) {
+func (c *console) isAnswerStale() (asOf time.Time, stale bool) {
 	if len(c.clients) == 0 {
 		return time.Time{}, false
 	}
 	return c.clients[len(c.clients)-1].Stale()
 }
 
-// nothing returns the sentence for an empty list. A node without a leader cannot be sure of it.
-func (c *console) nothing(sentence string) string {
-	if _, stale := c.stale(); stale {
+// emptyListMessage returns sentence, or a caveat instead if the answering node has no leader and so may be missing entries.
+func (c *console) emptyListMessage(sentence string) string {
+	if _, stale := c.isAnswerStale(); stale {
 		return "This node has nothing to list, but it cannot be sure that its information is current while the cluster has no leader.\n"
 	}
 	return sentence
 }
 
-// asKnown says how old a node's knowledge is.
-func asKnown(asOf, now time.Time) string {
+// describeStaleness returns a phrase that says how old a node's copy of the cluster state is.
+func describeStaleness(asOf, now time.Time) string {
 	if asOf.IsZero() || now.Sub(asOf) < time.Second {
 		return "as this node knows it"
 	}

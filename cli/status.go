@@ -56,7 +56,7 @@ func newStatusCommand(c *console) *cobra.Command {
 				}
 				return c.printJSON(status)
 			}
-			_, err = c.out.Write([]byte(c.inContext(renderStatus(status, c.now(), c.paint(), c.wrapWidth()))))
+			_, err = c.out.Write([]byte(c.addContextFlag(renderStatus(status, c.now(), c.paint(), c.wrapWidth()))))
 			return err
 		},
 	}
@@ -96,7 +96,7 @@ func renderStatus(s api.Status, now time.Time, p painter, width int) string {
 		text += "\n" + renderInstances(s, now, p, width)
 	}
 	if s.FailureCost != nil {
-		text += "\n" + renderCost(s.FailureCost, p, width)
+		text += "\n" + renderFailureCost(s.FailureCost, p, width)
 	}
 	text += renderProblems(problemsOf(s), s.System, now, p, width)
 	if len(s.Systems) > 0 {
@@ -136,16 +136,16 @@ func renderInstances(s api.Status, now time.Time, p painter, width int) string {
 	for i, in := range instances {
 		phase, paint := in.ShownPhase, p.byPhase(in)
 		note := strings.Trim(instanceNote(in, now)+"; "+commandNameNote(in, instances), "; ")
-		t.row(plain(shownName(in.Service, in.Label, in.Index)), plain(in.Node), cell{phase, paint}, plain(portList(in)), plain(ago(now, in.Since)),
+		t.row(plain(displayName(in.Service, in.Label, in.Index)), plain(in.Node), cell{phase, paint}, plain(portList(in)), plain(ago(now, in.Since)),
 			plain(in.Version), plain(note))
 		if i == len(instances)-1 || instances[i+1].Service != in.Service {
-			addReplicas(&t, s.Replicas, in.Service, now, p)
+			addReplicaRows(&t, s.Replicas, in.Service, now, p)
 		}
 	}
 	b.WriteString(t.render(width))
 	for _, in := range s.Instances {
 		if in.Output != "" {
-			fmt.Fprintf(&b, "\nLast output of %s on %s:\n%s", oneLine(shownName(in.Service, in.Label, in.Index)), oneLine(in.Node), indent(cleanText(in.Output), "  | "))
+			fmt.Fprintf(&b, "\nLast output of %s on %s:\n%s", oneLine(displayName(in.Service, in.Label, in.Index)), oneLine(in.Node), indent(cleanText(in.Output), "  | "))
 		}
 	}
 	return b.String()

@@ -16,66 +16,66 @@ import (
 	"github.com/isonomia-mesh/isonomia/node/api"
 )
 
-// effect is what a command does to its system.
-type effect struct {
-	destructive bool // it takes services, data or secrets away
-	asks        bool // by itself, unless --yes is given
-	onSecret    bool
-	asInDocker  bool // a script may mean the Compose project of its directory, because one command undoes this
+// commandEffect classifies what a command does to its system, to decide how carefully to choose a system if --system is missing.
+type commandEffect struct {
+	destructive      bool // the command removes services, data or secrets
+	asksConfirmation bool // the command asks for confirmation anyway, unless --yes is given
+	onSecret         bool
+	followsDocker    bool // even in a script, use the directory's Compose project, because one command undoes the effect
 }
 
-// effectOf takes a command that it does not know for destructive.
-func effectOf(cmd *cobra.Command) effect {
+// effectOf classifies a command. Any command that is not listed here counts as destructive.
+func effectOf(cmd *cobra.Command) commandEffect {
 	switch strings.TrimPrefix(cmd.CommandPath(), cmd.Root().Name()+" ") {
 	case "status", "ps", "images", "history", "logs", "graph", "document", "infrastructure", "ids export", "ingress log",
 		"secret list", "secret show", "secret history", "start", "restart", "run", "exec", "cp", "port-forward", "config show", "module shell", "drill",
 		"snapshot", "snapshots", "snapshots diff", "snapshots export", "snapshots resolve", "snapshots salvage":
-		return effect{}
+		return commandEffect{}
 	case "secret set", "secret import":
-		return effect{onSecret: true}
+		return commandEffect{onSecret: true}
 	case "secret remove":
-		return effect{onSecret: true, destructive: true}
+		return commandEffect{onSecret: true, destructive: true}
 	case "undeploy", "down", "rollback", "restore", "promote", "gc":
-		return effect{destructive: true, asks: true}
+		return commandEffect{destructive: true, asksConfirmation: true}
 	}
-	return effect{destructive: true}
+	return commandEffect{destructive: true}
 }
 
-// systemChoice is the fate of a command without --system, in a directory whose model names a system.
+// systemChoice is how a command without --system picks its system, in a directory whose model names a system.
 type systemChoice int
 
 const (
-	takeDirectory systemChoice = iota
-	askForDirectory
-	keepDefault
+	useDirectorySystem systemChoice = iota
+	confirmDirectorySystem
+	useDefaultSystem
 	refuseAsAmbiguous
 )
 
-// choose keeps scripts at their target. answers means that a question would be put; defaultInUse, that the command has
-// something to act on in the default system.
-func (e effect) choose(terminal, answers, defaultInUse bool) systemChoice {
+// choose decides which system a command uses, without changing the target of existing scripts. answers is true if the user can be prompted;
+// defaultInUse is true if the command has something to act on in the default system.
+func (e commandEffect) choose(terminal, answers, defaultInUse bool) systemChoice {
 	switch {
-	case terminal && !e.destructive, answers && e.asks:
-		return takeDirectory
+	case terminal && !e.destructive, answers && e.asksConfirmation:
+		return useDirectorySystem
 	case answers:
-		return askForDirectory
+		return confirmDirectorySystem
 	case e.onSecret && defaultInUse:
 		return refuseAsAmbiguous
-	case e.destructive && !e.asInDocker, defaultInUse:
-		return keepDefault
+	case e.destructive && !e.followsDocker, defaultInUse:
+		return useDefaultSystem
 	}
-	return takeDirectory
+	return useDirectorySystem
 }
 
-func isSet(cmd *cobra.Command, flag string) bool {
-	on, _ := cmd.Flags().GetBool(flag) // false if the command lacks it
+func isBoolFlagSet(cmd *cobra.Command, flag string) bool {
+	on, _ := cmd.Flags().GetBool(flag) // false if the command has no such flag
 	return on
 }
 
-// onOneSystem is false also for the commands whose --system only narrows what they do for all.
-func onOneSystem(cmd *cobra.Command) bool {
+// targetsOneSystem reports whether a command acts on exactly one system. It is false if --system is only an optional filter.
+func targetsOneSystem(cmd *cobra.Command) bool {
 	flag := cmd.Flags().Lookup("system")
-	allSystems := isSet(cmd, "all") && cmd.Annotations[dockerVerb] == "" // Docker's --all means all containers
+	allSystems := isBoolFlagSet(cmd, "all") && cmd.Annotations[annotationDockerVerb] == "" // for Docker-style commands, --all means all containers, not all systems
 	return flag != nil && flag.DefValue == api.DefaultSystem && !allSystems
 }
 
@@ -87,7 +87,7 @@ func readsModel(cmd *cobra.Command, args []string) bool {
 
 // chooseSystem fills in a missing --system, from the environment or the current directory.
 func (c *console) chooseSystem(cmd *cobra.Command, args []string) error {
-	if !onOneSystem(cmd) {
+	if !targetsOneSystem(cmd) {
 		return nil
 	}
 	c.chosenSystem = cmd.Flag("system").Value
@@ -101,22 +101,22 @@ func (c *console) chooseSystem(cmd *cobra.Command, args []string) error {
 	case named != "":
 		return cmd.Flags().Set("system", named)
 	}
-	if cmd.Annotations[dockerVerb] != "" {
+	if cmd.Annotations[annotationDockerVerb] != "" {
 		c.findParentProject()
 	}
-	if readsModel(cmd, args) && (directory(args) == "." || cmd.Annotations[dockerVerb] != "") {
+	if readsModel(cmd, args) && (directory(args) == "." || cmd.Annotations[annotationDockerVerb] != "") {
 		return nil
 	}
-	if project := c.namedProject(cmd, args); project != "" {
+	if project := c.systemOfComposeProject(cmd, args); project != "" {
 		return cmd.Flags().Set("system", project)
 	}
-	here, known := c.systemHere(cmd.Context())
+	here, known := c.systemOfCurrentDir(cmd.Context())
 	c.otherSystemHere = !known || here != api.DefaultSystem
 	switch {
 	case !c.otherSystemHere || readsModel(cmd, args):
 		return nil
 	case known:
-		return c.considerDirectory(cmd, args, here)
+		return c.chooseDirectoryOrDefaultSystem(cmd, args, here)
 	case effectOf(cmd).onSecret:
 		return usagef("specify the system with --system", "which system is meant? The model in this directory names a system, but the model cannot be evaluated")
 	}
@@ -124,26 +124,26 @@ func (c *console) chooseSystem(cmd *cobra.Command, args []string) error {
 	return nil
 }
 
-// systemHere returns the system of the model or Compose project in the current directory, or the default one.
-func (c *console) systemHere(ctx context.Context) (name string, known bool) {
+// systemOfCurrentDir returns the system of the model or Compose project in the current directory, or else the default system.
+func (c *console) systemOfCurrentDir(ctx context.Context) (name string, known bool) {
 	dir := cmp.Or(c.dir, ".")
-	if opts, ok := new(composition).options(dir); ok {
+	if opts, ok := new(composeState).loadOptions(dir); ok {
 		return compose.Load(ctx, opts).System()
 	}
 	name, known = source.System(dir, c.getenv)
 	return cmp.Or(name, api.DefaultSystem), known
 }
 
-func (c *console) considerDirectory(cmd *cobra.Command, args []string, here string) (err error) {
+func (c *console) chooseDirectoryOrDefaultSystem(cmd *cobra.Command, args []string, here string) (err error) {
 	if err := c.connect(); err != nil {
 		return err
 	}
-	e, answers := effectOf(cmd), !c.cannotAsk() && !isSet(cmd, "yes")
-	_, isProject := new(composition).options(cmp.Or(c.dir, "."))
-	e.asInDocker = isProject && cmd.Name() == stopKind
+	e, answers := effectOf(cmd), !c.cannotAsk() && !isBoolFlagSet(cmd, "yes")
+	_, isProject := new(composeState).loadOptions(cmp.Or(c.dir, "."))
+	e.followsDocker = isProject && cmd.Name() == stopKind
 	choice := e.choose(c.canAsk, answers, false)
 	if ifInUse := e.choose(c.canAsk, answers, true); ifInUse != choice {
-		inUse, err := c.defaultInUse(cmd, args, here)
+		inUse, err := c.isDefaultSystemInUse(cmd, args, here)
 		if err != nil {
 			return err
 		}
@@ -154,25 +154,25 @@ func (c *console) considerDirectory(cmd *cobra.Command, args []string, here stri
 	switch choice {
 	case refuseAsAmbiguous:
 		return usagef("add --system "+here+" or --system default", "which system is meant? The project or model in this directory is %s, but the system named default is also in use", here)
-	case keepDefault:
+	case useDefaultSystem:
 		c.note(fmt.Sprintf("using system default; for the system of this directory, add --system %s", here))
 		return nil
 	}
 	if err := cmd.Flags().Set("system", here); err != nil {
 		return err
 	}
-	if choice == askForDirectory && !isSet(cmd, "dry-run") {
+	if choice == confirmDirectorySystem && !isBoolFlagSet(cmd, "dry-run") {
 		return c.confirm(cmd.Context(), "That is the system of this directory. Go on?")
 	}
 	c.note("using system " + here + ", the system of this directory")
 	return nil
 }
 
-// defaultInUse reports whether the command has something to act on in the default system.
-func (c *console) defaultInUse(cmd *cobra.Command, args []string, here string) (bool, error) {
+// isDefaultSystemInUse reports whether the command has something to act on in the default system.
+func (c *console) isDefaultSystemInUse(cmd *cobra.Command, args []string, here string) (bool, error) {
 	ctx, client := cmd.Context(), c.connected.API
 	status, err := client.Status(ctx, api.DefaultSystem, false)
-	if api.CodeOf(err) == api.CodeDenied { // the caller has only other systems
+	if api.CodeOf(err) == api.CodeDenied { // the user has access only to other systems
 		return false, nil
 	} else if err != nil {
 		return false, err
@@ -185,28 +185,28 @@ func (c *console) defaultInUse(cmd *cobra.Command, args []string, here string) (
 	case !deployed || len(args) == 0 || cmd.Parent().Name() == "secret":
 		return deployed, nil
 	}
-	service := serviceOf(cmd, args)
+	service := firstServiceArg(cmd, args)
 	if slices.Contains(serviceNames(status), service) {
 		return true, nil
 	}
-	status, _ = client.Status(ctx, here, false) // without an answer, the target stays
+	status, _ = client.Status(ctx, here, false) // on an error, keep the default system as the target
 	return !slices.Contains(serviceNames(status), service), nil
 }
 
-// serviceOf returns the service that a command's arguments name first.
-func serviceOf(cmd *cobra.Command, args []string) string {
+// firstServiceArg returns the first service that a command's arguments name.
+func firstServiceArg(cmd *cobra.Command, args []string) string {
 	if req := new(api.CopyRequest); cmd.Name() == "cp" {
-		_, _ = parseCopy(req, args[0], args[1]) // the command reports that
+		_, _ = parseCopyArgs(req, args[0], args[1]) // the command itself reports invalid arguments
 		return req.Service
 	}
 	service, _, _ := strings.Cut(args[0], "@")
 	return service
 }
 
-// completeInSystem has a completion look at the system that the command will get at a terminal.
-func (c *console) completeInSystem(ctx context.Context, cmd *cobra.Command) {
-	if onOneSystem(cmd) && !cmd.Flags().Changed("system") {
-		here, _ := c.systemHere(ctx)
-		_ = cmd.Flags().Set("system", cmp.Or(c.getenv("ISONOMIA_SYSTEM"), here)) // any string is accepted
+// setSystemForCompletion sets --system to the system that the command would use in a terminal, so that shell completion lists its services.
+func (c *console) setSystemForCompletion(ctx context.Context, cmd *cobra.Command) {
+	if targetsOneSystem(cmd) && !cmd.Flags().Changed("system") {
+		here, _ := c.systemOfCurrentDir(ctx)
+		_ = cmd.Flags().Set("system", cmp.Or(c.getenv("ISONOMIA_SYSTEM"), here)) // setting a string flag cannot fail
 	}
 }

@@ -11,21 +11,12 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"github.com/isonomia-mesh/isonomia/internal/testkit"
 	"github.com/isonomia-mesh/isonomia/node/api"
 )
 
 func myApp(t *testing.T, files map[string]string) string {
-	t.Helper()
-	dir := filepath.Join(t.TempDir(), "My_App")
-	for name, text := range files {
-		if err := os.MkdirAll(dir, 0o700); err != nil {
-			t.Fatal(err)
-		}
-		if err := os.WriteFile(filepath.Join(dir, name), []byte(text), 0o600); err != nil {
-			t.Fatal(err)
-		}
-	}
-	return dir
+	return testkit.WriteFiles(t, filepath.Join(t.TempDir(), "My_App"), files)
 }
 
 func TestSystemOfADirectory(t *testing.T) {
@@ -49,7 +40,7 @@ func TestSystemOfADirectory(t *testing.T) {
 		{"blog", map[string]string{"compose.yaml": "name: blog\nservices: {web: {image: '${NOT_SET:?}'}}"}},
 	} {
 		c := &console{dir: myApp(t, tc.files), getenv: func(string) string { return "" }}
-		if got, known := c.systemHere(t.Context()); known != (tc.want != "") || known && got != tc.want {
+		if got, known := c.systemOfCurrentDir(t.Context()); known != (tc.want != "") || known && got != tc.want {
 			t.Errorf("%v: got %q, %v", tc, got, known)
 		}
 	}
@@ -59,9 +50,7 @@ func TestChoiceOfSystem(t *testing.T) {
 	t.Parallel()
 	dir := myApp(t, map[string]string{"a.hcl": `system = "blog"`})
 	project := myApp(t, map[string]string{"compose.yaml": "name: blog\nservices: {web: {image: web}}"})
-	if err := os.Mkdir(filepath.Join(project, "app"), 0o755); err != nil {
-		t.Fatal(err)
-	}
+	testkit.Check(t, os.Mkdir(filepath.Join(project, "app"), 0o755))
 	for _, tc := range []struct {
 		line, typed, env string // without typed, there is no terminal
 		alone            bool   // default is not deployed

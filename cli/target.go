@@ -5,52 +5,52 @@ import (
 	"strings"
 )
 
-// contextInUse returns "" if the command talks to one node, or to none.
+// contextInUse returns the name of the command's login context, or "" if it uses a node directly or is not connected.
 func (c *console) contextInUse() string {
 	if c.connected == nil || c.connected.Login() == nil {
 		return ""
 	}
 	name := c.connected.Login().Context()
-	if dir := c.clientConfig().Node; dir != "" { // the user's own context of that name may be another
+	if dir := c.clientConfig().Node; dir != "" { // add the directory, because the user may have a different context with the same name
 		return name + " in " + dir
 	}
 	return name
 }
 
-// cluster says where the requests of a connected command go.
-func (c *console) cluster() string {
+// describeCluster names the context or node to which a connected command sends its requests.
+func (c *console) describeCluster() string {
 	if name := c.contextInUse(); name != "" {
 		return "context " + name
 	}
 	return "node " + c.connected.API.Socket()
 }
 
-// target names what a connected command works on, as in "Context prod, system shop".
-func (c *console) target() string {
-	text := c.cluster()
+// describeTarget names the cluster and system that a connected command works on, as in "Context prod, system shop".
+func (c *console) describeTarget() string {
+	text := c.describeCluster()
 	if c.chosenSystem != nil {
 		text += ", system " + c.chosenSystem.String()
 	}
 	return oneLine(strings.ToUpper(text[:1]) + text[1:])
 }
 
-// targeted puts the target before a question.
-func (c *console) targeted(question string) string {
+// prefixWithTarget puts the command's cluster and system before a confirmation question.
+func (c *console) prefixWithTarget(question string) string {
 	if c.connected == nil {
 		return question
 	}
-	return c.target() + ": " + question
+	return c.describeTarget() + ": " + question
 }
 
-// sayTarget heads a plan.
-func (c *console) sayTarget() {
+// printTarget prints the command's cluster and system, as the heading of a plan.
+func (c *console) printTarget() {
 	if c.connected != nil {
-		fmt.Fprintln(c.talk(), c.target()+".")
+		fmt.Fprintln(c.talk(), c.describeTarget()+".")
 	}
 }
 
-// sayContext heads a plan that names its systems itself.
-func (c *console) sayContext() {
+// printContext prints the command's context, as the heading of a plan that already names its systems.
+func (c *console) printContext() {
 	if name := c.contextInUse(); name != "" {
 		fmt.Fprintf(c.talk(), "Context %s.\n", oneLine(name))
 	}

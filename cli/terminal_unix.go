@@ -11,10 +11,10 @@ import (
 // defaultTerminal is the terminal's type if $TERM is not set.
 const defaultTerminal = ""
 
-// enableEscapes has nothing to do: these terminals always obey escape sequences.
+// enableEscapes does nothing on Unix, where terminals always interpret escape sequences.
 func enableEscapes() (restore func()) { return func() {} }
 
-// resizes tells when the terminal's size may have changed.
+// resizes returns a channel that receives a value whenever the terminal's size may have changed.
 func resizes() (changed <-chan os.Signal, stop func()) {
 	signals := make(chan os.Signal, 1)
 	signal.Notify(signals, syscall.SIGWINCH)

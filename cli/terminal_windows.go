@@ -11,9 +11,9 @@ const (
 	resizePoll      = 250 * time.Millisecond
 )
 
-// enableEscapes has the console obey the escape sequences for colours and bars.
+// enableEscapes makes the Windows console interpret the escape sequences for colours and progress bars.
 func enableEscapes() (restore func()) {
-	for _, console := range []windows.Handle{windows.Stdout, windows.Stderr} { // if both are consoles, they are the same
+	for _, console := range []windows.Handle{windows.Stdout, windows.Stderr} { // if both streams are consoles, they are the same console, so one is enough
 		var mode uint32
 		if windows.GetConsoleMode(console, &mode) == nil {
 			_ = windows.SetConsoleMode(console, mode|windows.ENABLE_VIRTUAL_TERMINAL_PROCESSING)
@@ -23,7 +23,7 @@ func enableEscapes() (restore func()) {
 	return func() {}
 }
 
-// resizes polls, because there is no signal.
+// resizes returns a ticker for checking the terminal's size, because Windows has no resize signal.
 func resizes() (changed <-chan time.Time, stop func()) {
 	tick := time.NewTicker(resizePoll)
 	return tick.C, tick.Stop

@@ -10,11 +10,11 @@ import (
 	"github.com/isonomia-mesh/isonomia/node/api"
 )
 
-// A command about several services sends one request for each application. The agent's plan says which stores go together;
-// that of an earlier release names none.
+// A snapshot or restore of several services sends one request per application. The agent's plan says which volumes and databases belong together;
+// agents of earlier releases report no such groups.
 
-// byApplication returns groups of stores. groupOf returns first, and those of the rest that go with it.
-func byApplication(stores api.Stores, groupOf func(first api.Store, rest api.Stores) (api.Stores, error)) (groups []api.Stores, _ error) {
+// groupByApplication splits volumes and databases into groups. groupOf must return first, followed by the items of rest that belong with it.
+func groupByApplication(stores api.Stores, groupOf func(first api.Store, rest api.Stores) (api.Stores, error)) (groups []api.Stores, _ error) {
 	for len(stores) > 0 {
 		group, err := groupOf(stores[0], stores[1:])
 		if err != nil {
@@ -26,35 +26,35 @@ func byApplication(stores api.Stores, groupOf func(first api.Store, rest api.Sto
 	return groups, nil
 }
 
-// matesOf returns a group without one of its stores; nil if none is left.
-func matesOf(group api.Stores, i int) *api.Stores {
+// otherGroupMembers returns a group without its i-th member, or nil if no member remains.
+func otherGroupMembers(group api.Stores, i int) *api.Stores {
 	if len(group) == 1 {
 		return nil
 	}
 	return new(slices.Delete(slices.Clone(group), i, i+1))
 }
 
-// joinSnapshots returns one request for each cut.
-func joinSnapshots(ctx context.Context, client *api.Client, each []api.SnapshotRequest) (joined []api.SnapshotRequest) {
+// groupSnapshotRequests merges per-service snapshot requests into one request per snapshot group (an application's data at one moment).
+func groupSnapshotRequests(ctx context.Context, client *api.Client, each []api.SnapshotRequest) (joined []api.SnapshotRequest) {
 	var stores api.Stores
 	for _, req := range each {
 		stores = append(stores, api.Store{Service: req.Service})
 	}
-	groups, _ := byApplication(stores, func(first api.Store, rest api.Stores) (api.Stores, error) {
+	groups, _ := groupByApplication(stores, func(first api.Store, rest api.Stores) (api.Stores, error) {
 		var shown api.ActionPlan
-		if len(rest) > 0 { // the snapshot itself says what is wrong
+		if len(rest) > 0 { // ignore errors, which the snapshot request itself will report
 			shown, _ = client.PlanSnapshot(ctx, api.SnapshotRequest{System: each[0].System, Service: first.Service, With: &rest})
 		}
 		return append(api.Stores{first}, shown.With...), nil
 	})
 	for _, group := range groups {
-		joined = append(joined, api.SnapshotRequest{System: each[0].System, Service: group[0].Service, Why: each[0].Why, With: matesOf(group, 0)})
+		joined = append(joined, api.SnapshotRequest{System: each[0].System, Service: group[0].Service, Why: each[0].Why, With: otherGroupMembers(group, 0)})
 	}
 	return joined
 }
 
-// pairRestores returns the restores with the numbers of one moment, each With the others of its application. It fails if one would.
-func pairRestores(ctx context.Context, client *api.Client, each []api.RestoreRequest) (paired []api.RestoreRequest, _ error) {
+// groupRestoreRequests groups restores by application, so that each group uses snapshots from the same moment. It fails if any restore's plan fails.
+func groupRestoreRequests(ctx context.Context, client *api.Client, each []api.RestoreRequest) (paired []api.RestoreRequest, _ error) {
 	if len(each) == 1 || each[0].TakeOver {
 		return each, nil
 	}
@@ -62,18 +62,18 @@ func pairRestores(ctx context.Context, client *api.Client, each []api.RestoreReq
 	for _, req := range each {
 		stores = append(stores, api.Store{Service: req.Service, Generation: req.Generation})
 	}
-	groups, err := byApplication(stores, func(first api.Store, rest api.Stores) (api.Stores, error) {
-		return restoreGroup(ctx, client, each[0].System, first, rest)
+	groups, err := groupByApplication(stores, func(first api.Store, rest api.Stores) (api.Stores, error) {
+		return planRestoreGroup(ctx, client, each[0].System, first, rest)
 	})
 	for _, group := range groups {
-		paired = append(paired, restoresOf(each[0].System, group)...)
+		paired = append(paired, restoreRequestsForGroup(each[0].System, group)...)
 	}
 	return paired, err
 }
 
-func restoreGroup(ctx context.Context, client *api.Client, system string, first api.Store, rest api.Stores) (api.Stores, error) {
+func planRestoreGroup(ctx context.Context, client *api.Client, system string, first api.Store, rest api.Stores) (api.Stores, error) {
 	shown, err := client.PlanRestore(ctx, api.RestoreRequest{System: system, Service: first.Service, Generation: first.Generation, With: &rest})
-	if hasNoPlans(err) {
+	if isPlanUnsupported(err) {
 		return api.Stores{first}, nil
 	}
 	if len(shown.With) > 0 {
@@ -82,19 +82,19 @@ func restoreGroup(ctx context.Context, client *api.Client, system string, first 
 	return append(api.Stores{first}, shown.With...), err
 }
 
-// hasNoPlans reports whether the error of a plan comes from an agent that does not know the route.
-func hasNoPlans(err error) bool {
+// isPlanUnsupported reports whether a request for a plan failed because the agent is too old to have that API route.
+func isPlanUnsupported(err error) bool {
 	return api.CodeOf(err) == api.CodeNotFound && strings.HasPrefix(explain(err).Message, "there is no POST /v1/")
 }
 
-func restoresOf(system string, group api.Stores) (each []api.RestoreRequest) {
+func restoreRequestsForGroup(system string, group api.Stores) (each []api.RestoreRequest) {
 	for i, store := range group {
-		each = append(each, api.RestoreRequest{System: system, Service: store.Service, Generation: store.Generation, With: matesOf(group, i)})
+		each = append(each, api.RestoreRequest{System: system, Service: store.Service, Generation: store.Generation, With: otherGroupMembers(group, i)})
 	}
 	return each
 }
 
-// restoresTogether returns the restores of the named stores. A single one brings the others of its application along.
+// restoresTogether implements "restore --together". If only one volume or database is named, the rest of its application is restored too.
 func restoresTogether(ctx context.Context, client *api.Client, system string, args []string) ([]api.RestoreRequest, error) {
 	var stores api.Stores
 	for _, arg := range args {
@@ -113,16 +113,16 @@ func restoresTogether(ctx context.Context, client *api.Client, system string, ar
 			stores = append(stores, api.Store{Service: service})
 		}
 	}
-	group, err := restoreGroup(ctx, client, system, stores[0], stores[1:])
+	group, err := planRestoreGroup(ctx, client, system, stores[0], stores[1:])
 	if err == nil && len(group) < max(len(args), 2) {
 		err = &api.Error{Code: api.CodeConflict, Message: "--together is for several volumes or databases of one application, but found only " + strings.Join(group.Services(), ", "),
 			Hint: "See isonomia snapshots, or restore each volume or database separately. --together also needs this release on all nodes."}
 	}
-	return restoresOf(system, group), err
+	return restoreRequestsForGroup(system, group), err
 }
 
-// leadingRestores leaves out the requests that an earlier one carries out.
-func leadingRestores(paired []api.RestoreRequest) (leading []api.RestoreRequest) {
+// firstRestoreOfEachGroup drops the requests that an earlier request of the same group already covers.
+func firstRestoreOfEachGroup(paired []api.RestoreRequest) (leading []api.RestoreRequest) {
 	var covered []string
 	for _, req := range paired {
 		if !slices.Contains(covered, req.Service) {
@@ -133,8 +133,8 @@ func leadingRestores(paired []api.RestoreRequest) (leading []api.RestoreRequest)
 	return leading
 }
 
-// takenOverFor returns the service of a stranded instance; for a mirror without a second copy, the states on it.
-func takenOverFor(ctx context.Context, client *api.Client, status api.Status, in api.Instance) (services []string) {
+// servicesToTakeOver returns the service of an instance on a dead node. For a mirror with no replica, it returns the services with data on it.
+func servicesToTakeOver(ctx context.Context, client *api.Client, status api.Status, in api.Instance) (services []string) {
 	if in.Container != state.MirrorContainer {
 		return []string{in.Service}
 	}
@@ -149,8 +149,8 @@ func takenOverFor(ctx context.Context, client *api.Client, status api.Status, in
 	return services
 }
 
-// strandedRestores returns a take-over for each store of a system whose node is down. It fails if one would.
-func strandedRestores(ctx context.Context, client *api.Client, system string, force bool) (each []api.RestoreRequest, _ error) {
+// takeOverRequests returns a take-over (a restore on another node) for each volume or database whose node is down. It fails if any plan fails.
+func takeOverRequests(ctx context.Context, client *api.Client, system string, force bool) (each []api.RestoreRequest, _ error) {
 	status, err := client.Status(ctx, system, true)
 	if err != nil {
 		return nil, err
@@ -158,7 +158,7 @@ func strandedRestores(ctx context.Context, client *api.Client, system string, fo
 	var stranded []string
 	for _, in := range status.Instances {
 		if in.Stranded && in.Carrier == "" {
-			stranded = append(stranded, takenOverFor(ctx, client, status, in)...)
+			stranded = append(stranded, servicesToTakeOver(ctx, client, status, in)...)
 		}
 	}
 	if len(stranded) == 0 {
@@ -177,17 +177,17 @@ func strandedRestores(ctx context.Context, client *api.Client, system string, fo
 	return each, nil
 }
 
-// inOrderOf sorts answers like the services that a command has named.
-func inOrderOf[A any](services []string, answers []A, service func(A) string) []A {
+// sortByServiceOrder sorts answers in the order in which the command line named their services.
+func sortByServiceOrder[A any](services []string, answers []A, service func(A) string) []A {
 	slices.SortStableFunc(answers, func(a, b A) int { return slices.Index(services, service(a)) - slices.Index(services, service(b)) })
 	return answers
 }
 
-// sayWayBack names the command that undoes each restore.
-func sayWayBack(c *console, wanted []api.RestoreRequest, done []api.Restored) {
+// printUndoCommands prints the command that undoes each restore.
+func printUndoCommands(c *console, wanted []api.RestoreRequest, done []api.Restored) {
 	told := map[string]bool{}
 	for _, one := range done {
-		if one.Safety == 0 || told[one.Service] { // there were no other data to save
+		if one.Safety == 0 || told[one.Service] { // there was no previous data to save, or the service was already mentioned
 			continue
 		}
 		var mates, back []string

@@ -26,7 +26,8 @@ func readToken(flag, file string, getenv func(string) string) (string, error) {
 	return decodeToken(getenv("ISONOMIA_TOKEN"))
 }
 
-// decodeToken cleans a token that came from $(cat FILE). A shell drops zero bytes, which leaves of UTF-16 the ASCII and an invalid mark.
+// decodeToken cleans a token that came from $(cat FILE). If the file was UTF-16, the shell has dropped its zero bytes, leaving ASCII after an invalid
+// byte order mark.
 func decodeToken(value string) (string, error) {
 	text, err := textfile.Decode([]byte(strings.ToValidUTF8(value, "")))
 	return strings.TrimSpace(string(text)), err

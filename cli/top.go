@@ -14,16 +14,16 @@ import (
 	"github.com/isonomia-mesh/isonomia/node/api"
 )
 
-// topOrders are the values of --sort. Their first letters are the keys of the live view.
-var topOrders = []string{"cpu", "memory", "traffic", "restarts", "name"}
+// topSortOrders are the values of top's --sort. In the live view, the first letter of each is the key that selects it.
+var topSortOrders = []string{"cpu", "memory", "traffic", "restarts", "name"}
 
 const (
-	topServices = "services"
-	topNodes    = "nodes"
-	unmeasured  = "-"
+	topServices     = "services"
+	topNodes        = "nodes"
+	notMeasuredText = "-"
 )
 
-// topView is what top shows.
+// topView holds the flags that select and sort the tables of "isonomia top".
 type topView struct {
 	only   string // topServices, topNodes, or "" for both
 	system string
@@ -54,11 +54,11 @@ func newTopCommand(c *console) *cobra.Command {
 			if view.only = cmp.Or(args...); view.only != "" && !slices.Contains(cmd.ValidArgs, view.only) {
 				return usagef("write services or nodes, or nothing for both", "top cannot show %q", view.only)
 			}
-			if !slices.Contains(topOrders, view.order) {
-				return usagef("the sort orders are "+strings.Join(topOrders, ", "), "top cannot sort by %q", view.order)
+			if !slices.Contains(topSortOrders, view.order) {
+				return usagef("the sort orders are "+strings.Join(topSortOrders, ", "), "top cannot sort by %q", view.order)
 			}
 			if since != "" || until != "" {
-				return c.showPast(cmd.Context(), client, view, since, until)
+				return c.showUsageHistory(cmd.Context(), client, view, since, until)
 			}
 			u, err := client.Usage(cmd.Context(), view.system)
 			switch {
@@ -67,22 +67,22 @@ func newTopCommand(c *console) *cobra.Command {
 			case c.json:
 				return c.printJSON(u)
 			case c.live && !once:
-				return c.showTop(cmd.Context(), client, view, u)
+				return c.showLiveTop(cmd.Context(), client, view, u)
 			}
 			_, err = fmt.Fprint(c.out, view.render(u, c.paint(), math.MaxInt))
 			return err
 		}),
 	}
 	cmd.Flags().StringVar(&view.system, "system", "", "show only the services of the system (deployed project) with this `NAME`")
-	cmd.Flags().StringVar(&view.order, "sort", topOrders[0], "sort `ORDER` of the services: "+strings.Join(topOrders, ", "))
+	cmd.Flags().StringVar(&view.order, "sort", topSortOrders[0], "sort `ORDER` of the services: "+strings.Join(topSortOrders, ", "))
 	cmd.Flags().BoolVar(&once, "once", false, "print the tables once, even in a terminal")
 	cmd.Flags().StringVar(&since, "since", "", "show past usage from this `TIME`: an RFC 3339 time, a time of day, or a duration such as 12h or 7d")
 	cmd.Flags().StringVar(&until, "until", "", "show past usage up to this `TIME`; without --since, the hour before that time is shown")
-	_ = cmd.RegisterFlagCompletionFunc("sort", cobra.FixedCompletions(topOrders, cobra.ShellCompDirectiveNoFileComp))
+	_ = cmd.RegisterFlagCompletionFunc("sort", cobra.FixedCompletions(topSortOrders, cobra.ShellCompDirectiveNoFileComp))
 	return cmd
 }
 
-// render returns at most so many lines. If that is too few for all, the nodes get a third.
+// render returns the tables in at most height lines. If they do not all fit, the node table gets a third of the lines.
 func (v topView) render(u api.Usage, p painter, height int) string {
 	nodes, services := renderNodeUsage(u.Nodes, p), v.renderServices(u.Instances, p)
 	switch v.only {
@@ -92,17 +92,17 @@ func (v topView) render(u api.Usage, p painter, height int) string {
 		return firstLines(services, height)
 	}
 	nodes = firstLines(nodes, max(height/3, height-1-strings.Count(services, "\n"))) + "\n"
-	return nodes + stack(height-strings.Count(nodes, "\n"), services, v.renderOthers(u.Others, p), renderSites("LAST MINUTE", u.Sites, p))
+	return nodes + stackTables(height-strings.Count(nodes, "\n"), services, v.renderOtherConsumers(u.Others, p), renderSites("LAST MINUTE", u.Sites, p))
 }
 
-// shortestTable is the lines for the heading, two rows, and the count of the others.
-const shortestTable = 4
+// minTableLines is the shortest useful table: a heading, two rows, and the "and N more" line.
+const minTableLines = 4
 
-// stack puts empty lines between tables, and shortens the longest until all fit into a height. Failing that, it drops the last.
-func stack(height int, tables ...string) string {
+// stackTables joins tables with empty lines, and shortens the longest ones until all fit into height lines. Failing that, it drops the last table.
+func stackTables(height int, tables ...string) string {
 	tables = slices.DeleteFunc(tables, func(text string) bool { return text == "" })
 	all := strings.Join(tables, "\n")
-	for most := height; most >= shortestTable && strings.Count(all, "\n") > height; most-- {
+	for most := height; most >= minTableLines && strings.Count(all, "\n") > height; most-- {
 		var short []string
 		for _, text := range tables {
 			short = append(short, firstLines(text, most))
@@ -110,12 +110,12 @@ func stack(height int, tables ...string) string {
 		all = strings.Join(short, "\n")
 	}
 	if len(tables) > 1 && strings.Count(all, "\n") > height {
-		return stack(height, tables[:len(tables)-1]...)
+		return stackTables(height, tables[:len(tables)-1]...)
 	}
 	return firstLines(all, height)
 }
 
-// firstLines shortens a text to n lines, the last of which counts what is left out.
+// firstLines shortens a text to n lines, of which the last says how many lines were omitted.
 func firstLines(text string, n int) string {
 	lines := slices.Collect(strings.Lines(text))
 	if n = max(n, 1); len(lines) <= n {
@@ -129,9 +129,9 @@ func renderNodeUsage(nodes []api.NodeUsage, p painter) string {
 	t.head(p, "NODE", "CPU", "RESERVED", "MEMORY", "RESERVED", "DISK")
 	var notes strings.Builder
 	for _, n := range nodes {
-		t.row(plain(n.Node), usedOf(n.Used.CPU, cmp.Or(n.Limit.CPU, n.Capacity.CPU), inCores, p), plain(inCores(n.Reserved.CPU)),
-			usedOf(n.Used.Memory, cmp.Or(n.Limit.Memory, n.Capacity.Memory), inBytes, p), plain(inBytes(n.Reserved.Memory)),
-			usedOf(n.Used.Disk, n.Capacity.Disk, inBytes, p))
+		t.row(plain(n.Node), usageCell(n.Used.CPU, cmp.Or(n.Limit.CPU, n.Capacity.CPU), formatCores, p), plain(formatCores(n.Reserved.CPU)),
+			usageCell(n.Used.Memory, cmp.Or(n.Limit.Memory, n.Capacity.Memory), formatBytes, p), plain(formatBytes(n.Reserved.Memory)),
+			usageCell(n.Used.Disk, n.Capacity.Disk, formatBytes, p))
 		if n.Missing != "" {
 			notes.WriteString(p.yellow(oneLine(n.Node+" is not measured: "+n.Missing)) + "\n")
 		}
@@ -147,8 +147,8 @@ func (v topView) renderServices(instances []api.InstanceUsage, p painter) string
 	var t table
 	t.head(p, "SYSTEM", "SERVICE", "NODE", "CPU", "MEMORY", "IN/S", "OUT/S", "RESTARTS", "")
 	several := slices.ContainsFunc(instances, func(in api.InstanceUsage) bool { return in.System != instances[0].System })
-	for _, in := range slices.SortedStableFunc(slices.Values(instances), func(a, b api.InstanceUsage) int { return cmp.Compare(v.weight(b), v.weight(a)) }) {
-		system, phase, received, sent, restarts := "", "", unmeasured, unmeasured, unmeasured
+	for _, in := range slices.SortedStableFunc(slices.Values(instances), func(a, b api.InstanceUsage) int { return cmp.Compare(v.sortKey(b), v.sortKey(a)) }) {
+		system, phase, received, sent, restarts := "", "", notMeasuredText, notMeasuredText, notMeasuredText
 		if several {
 			system = in.System
 		}
@@ -156,20 +156,20 @@ func (v topView) renderServices(instances []api.InstanceUsage, p painter) string
 			phase = in.Phase
 		}
 		if in.Traffic != nil {
-			received, sent = inBytes(&in.Traffic.Received), inBytes(&in.Traffic.Sent)
+			received, sent = formatBytes(&in.Traffic.Received), formatBytes(&in.Traffic.Sent)
 		}
 		if in.Restarts != nil {
 			restarts = strconv.Itoa(*in.Restarts)
 		}
-		t.row(plain(system), plain(shownName(in.Service, in.Label, in.Index)), plain(in.Node), usedOf(in.Used.CPU, in.Reserved.CPU, inCores, p), usedOf(in.Used.Memory, in.Reserved.Memory, inBytes, p),
+		t.row(plain(system), plain(displayName(in.Service, in.Label, in.Index)), plain(in.Node), usageCell(in.Used.CPU, in.Reserved.CPU, formatCores, p), usageCell(in.Used.Memory, in.Reserved.Memory, formatBytes, p),
 			plain(received), plain(sent), plain(restarts), cell{phase, p.dim})
 	}
 	t.alignRight(3, 7)
 	return t.render(0)
 }
 
-// weight orders instances, the heaviest first. It ignores digits that are not shown, so that idle rows keep their places.
-func (v topView) weight(in api.InstanceUsage) float64 {
+// sortKey returns the value by which top sorts an instance, largest first. It rounds CPU as displayed, so that idle rows do not jump around.
+func (v topView) sortKey(in api.InstanceUsage) float64 {
 	switch {
 	case v.order == "cpu" && in.Used.CPU != nil:
 		return math.Round(*in.Used.CPU * 100)
@@ -183,35 +183,35 @@ func (v topView) weight(in api.InstanceUsage) float64 {
 	return -1
 }
 
-// nearlyFull is the share of a limit from which a figure is highlighted.
-const nearlyFull = 0.9
+// highlightUsageRatio is the fraction of a limit at which top highlights a usage figure.
+const highlightUsageRatio = 0.9
 
-func usedOf(used, limit *float64, format func(*float64) string, p painter) cell {
+func usageCell(used, limit *float64, format func(*float64) string, p painter) cell {
 	if limit == nil {
 		return plain(format(used))
 	}
 	c := plain(format(used) + " / " + strings.TrimSuffix(format(limit), ".00"))
-	if used != nil && *used >= nearlyFull**limit {
+	if used != nil && *used >= highlightUsageRatio**limit {
 		c.paint = p.yellow
 	}
 	return c
 }
 
-func inCores(v *float64) string {
+func formatCores(v *float64) string {
 	if v == nil {
-		return unmeasured
+		return notMeasuredText
 	}
 	return strconv.FormatFloat(*v, 'f', 2, 64)
 }
 
-func inBytes(v *float64) string {
+func formatBytes(v *float64) string {
 	if v == nil {
-		return unmeasured
+		return notMeasuredText
 	}
 	return byteSize(int64(*v))
 }
 
-// alignRight pads a range of columns on the left.
+// alignRight right-aligns the columns from first to last, inclusive.
 func (t *table) alignRight(first, last int) {
 	rows := append(slices.Clone(t.Rows), t.Names)
 	for i := first; i <= last; i++ {

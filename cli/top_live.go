@@ -15,24 +15,24 @@ import (
 )
 
 const (
-	topEvery    = 2 * time.Second
-	plainHeight = 24 // lines, if the terminal's height is unknown
+	topRefreshInterval    = 2 * time.Second
+	defaultTerminalHeight = 24 // lines, if the terminal's height is unknown
 
-	// The alternate screen, without a cursor and without wrapping of long lines.
+	// Escape sequences. enterScreen switches to the alternate screen, hides the cursor and disables line wrapping; leaveScreen undoes that.
 	enterScreen, leaveScreen = "\x1b[?1049h\x1b[?25l\x1b[?7l", "\x1b[?7h\x1b[?25h\x1b[?1049l"
 	cursorHome, eraseLine    = "\x1b[H", "\x1b[2K"
 	eraseBelow               = "\x1b[J"
-	quitKeys                 = "q\x03\x04" // also Ctrl-C and Ctrl-D
+	quitKeys                 = "q\x03\x04" // q, Ctrl-C and Ctrl-D
 )
 
-// topAnswer is the last usage that the node has sent, and what is wrong with it.
+// topAnswer is the latest usage report from the node, with a warning if it may be out of date.
 type topAnswer struct {
 	usage   api.Usage
 	warning string
 }
 
-// showTop redraws the view until the user ends it. It outlasts a node that does not answer.
-func (c *console) showTop(ctx context.Context, client *api.Client, view topView, first api.Usage) error {
+// showLiveTop redraws top's view until the user quits. It keeps running while the node does not answer.
+func (c *console) showLiveTop(ctx context.Context, client *api.Client, view topView, first api.Usage) error {
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
 	keys, answers := make(chan byte), make(chan topAnswer)
@@ -56,14 +56,14 @@ func (c *console) showTop(ctx context.Context, client *api.Client, view topView,
 			if strings.IndexByte(quitKeys, key) >= 0 {
 				return nil
 			}
-			if i := slices.IndexFunc(topOrders, func(order string) bool { return order[0] == key }); i >= 0 {
-				view.order = topOrders[i]
+			if i := slices.IndexFunc(topSortOrders, func(order string) bool { return order[0] == key }); i >= 0 {
+				view.order = topSortOrders[i]
 			}
 		}
 	}
 }
 
-// readKeys cannot be interrupted while it reads; the process ends soon after ctx does.
+// readKeys sends key presses to keys. A blocked read cannot be interrupted, which is fine because the process exits soon after ctx ends.
 func (c *console) readKeys(ctx context.Context, keys chan<- byte) {
 	for key, err := c.in.ReadByte(); err == nil; key, err = c.in.ReadByte() {
 		select {
@@ -76,7 +76,7 @@ func (c *console) readKeys(ctx context.Context, keys chan<- byte) {
 
 func pollUsage(ctx context.Context, client *api.Client, system string, last topAnswer, answers chan<- topAnswer) {
 	for ctx.Err() == nil {
-		wait.For(ctx, topEvery)
+		wait.For(ctx, topRefreshInterval)
 		u, err := client.Usage(ctx, system)
 		switch _, stale := client.Stale(); {
 		case err != nil:
@@ -94,7 +94,7 @@ func pollUsage(ctx context.Context, client *api.Client, system string, last topA
 }
 
 func (c *console) drawTop(view topView, a topAnswer) error {
-	p, height := c.paint(), plainHeight
+	p, height := c.paint(), defaultTerminalHeight
 	if f, ok := c.screen.(*os.File); ok {
 		if _, lines, err := term.GetSize(int(f.Fd())); err == nil && lines > 0 {
 			height = lines

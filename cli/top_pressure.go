@@ -11,23 +11,23 @@ import (
 	"github.com/isonomia-mesh/isonomia/node/api"
 )
 
-// From these on, a stall is shown, a stall is highlighted, and a mean response time is highlighted.
+// Thresholds for showing a stall (as a fraction of time), highlighting a stall, and highlighting a mean response time.
 const (
-	visibleStall = 0.01
-	longStall    = 0.1
-	slowSeconds  = 1
+	minShownStallRatio  = 0.01
+	highlightStallRatio = 0.1
+	slowResponseSeconds = 1
 )
 
-const noStalls = "none"
+const noStallsText = "none"
 
-// renderStalls has a line for each node with stalls. A column would not fit into a narrow terminal.
+// renderStalls prints a line for each node whose processes waited for CPU, memory or disk. A column would not fit in a narrow terminal.
 func renderStalls(nodes []api.NodeUsage, p painter) string {
 	var t table
 	var calm string
 	for _, n := range nodes {
 		switch c := stallsCell(n.Stalls, p); c.text {
-		case "", unmeasured:
-		case noStalls:
+		case "", notMeasuredText:
+		case noStallsText:
 			calm = p.dim("no stalls") + "\n"
 		default:
 			t.row(plain("stalls on "+n.Node+":"), c)
@@ -36,7 +36,7 @@ func renderStalls(nodes []api.NodeUsage, p painter) string {
 	return cmp.Or(t.render(0), calm)
 }
 
-// stallsCell is empty if the kernel counts none.
+// stallsCell formats the shares of time in which processes waited for a resource. It is empty if the kernel measures none of them.
 func stallsCell(s api.Stalls, p painter) (c cell) {
 	if s == (api.Stalls{}) {
 		return c
@@ -44,23 +44,22 @@ func stallsCell(s api.Stalls, p painter) (c cell) {
 	var parts []string
 	names := []string{"cpu", "memory", "disk", "steal"}
 	for i, share := range []*float64{s.CPU, s.Memory, s.Disk, s.Steal} {
-		if amount(share) >= visibleStall {
+		if valueOrZero(share) >= minShownStallRatio {
 			parts = append(parts, fmt.Sprintf("%s %.0f%%", names[i], 100**share))
 		}
-		if amount(share) >= longStall {
+		if valueOrZero(share) >= highlightStallRatio {
 			c.paint = p.yellow
 		}
 	}
-	nothing := noStalls
-	if s.CPU == nil { // every kernel counts steal, which says nothing of the rest
-		nothing = unmeasured
+	nothing := noStallsText
+	if s.CPU == nil { // without pressure figures, a low steal time does not prove that there were no stalls
+		nothing = notMeasuredText
 	}
 	c.text = cmp.Or(strings.Join(parts, ", "), nothing)
 	return c
 }
 
-// amount takes what is not measured as 0.
-func amount(v *float64) float64 { return *cmp.Or(v, new(0.0)) }
+func valueOrZero(v *float64) float64 { return *cmp.Or(v, new(0.0)) }
 
 func serviceName(system, service string) string {
 	if service == "" {
@@ -83,29 +82,29 @@ func consumerName(c api.ConsumerUsage) string {
 	return oneLine(c.Work)
 }
 
-// sortConsumers takes disk traffic for traffic, and kills for restarts.
+// sortConsumers sorts by the view's order, using disk I/O for "traffic" and out-of-memory kills for "restarts".
 func (v topView) sortConsumers(all []api.ConsumerUsage) []api.ConsumerUsage {
 	weight := func(c api.ConsumerUsage) float64 {
-		return v.weight(api.InstanceUsage{Used: api.Resources{CPU: cmp.Or(c.PeakCPU, c.Used.CPU), Memory: c.Used.Memory},
-			Traffic: &api.TrafficRate{Sent: amount(c.DiskIO)}, Restarts: &c.Kills})
+		return v.sortKey(api.InstanceUsage{Used: api.Resources{CPU: cmp.Or(c.PeakCPU, c.Used.CPU), Memory: c.Used.Memory},
+			Traffic: &api.TrafficRate{Sent: valueOrZero(c.DiskIO)}, Restarts: &c.Kills})
 	}
 	return slices.SortedStableFunc(slices.Values(all), func(a, b api.ConsumerUsage) int { return cmp.Compare(weight(b), weight(a)) })
 }
 
-func (v topView) renderOthers(others []api.ConsumerUsage, p painter) string {
+func (v topView) renderOtherConsumers(others []api.ConsumerUsage, p painter) string {
 	if len(others) == 0 {
 		return ""
 	}
 	var t table
 	t.head(p, "ALSO RUNNING", "NODE", "CPU", "MEMORY", "DISK/S")
 	for _, c := range v.sortConsumers(others) {
-		t.row(plain(consumerName(c)), plain(c.Node), plain(inCores(c.Used.CPU)), plain(inBytes(c.Used.Memory)), plain(inBytes(c.DiskIO)))
+		t.row(plain(consumerName(c)), plain(c.Node), plain(formatCores(c.Used.CPU)), plain(formatBytes(c.Used.Memory)), plain(formatBytes(c.DiskIO)))
 	}
 	t.alignRight(2, 4)
 	return t.render(0)
 }
 
-// renderSites puts the slowest first.
+// renderSites returns a table of the published services' requests and response times, slowest first.
 func renderSites(title string, sites []api.SiteUsage, p painter) string {
 	if len(sites) == 0 {
 		return ""
@@ -116,32 +115,32 @@ func renderSites(title string, sites []api.SiteUsage, p painter) string {
 		r := s.Responses
 		within := "over 30 s"
 		if r.P95Seconds != nil {
-			within = inSeconds(*r.P95Seconds)
+			within = formatSeconds(*r.P95Seconds)
 		}
-		t.row(plain(serviceName(s.System, s.Service)), plain(strconv.FormatInt(r.Requests, 10)), faultsCell(r.Failed, p), meanCell(r, p), plain(within))
+		t.row(plain(serviceName(s.System, s.Service)), plain(strconv.FormatInt(r.Requests, 10)), failureCountCell(r.Failed, p), meanResponseCell(r, p), plain(within))
 	}
 	t.alignRight(1, 4)
 	return t.render(0)
 }
 
-func faultsCell(n int64, p painter) cell {
+func failureCountCell(n int64, p painter) cell {
 	if n == 0 {
 		return plain("0")
 	}
 	return cell{strconv.FormatInt(n, 10), p.yellow}
 }
 
-func meanCell(r api.Responses, p painter) cell {
+func meanResponseCell(r api.Responses, p painter) cell {
 	switch {
 	case r.Requests == 0:
-		return plain(unmeasured)
-	case r.MeanSeconds >= slowSeconds:
-		return cell{inSeconds(r.MeanSeconds), p.yellow}
+		return plain(notMeasuredText)
+	case r.MeanSeconds >= slowResponseSeconds:
+		return cell{formatSeconds(r.MeanSeconds), p.yellow}
 	}
-	return plain(inSeconds(r.MeanSeconds))
+	return plain(formatSeconds(r.MeanSeconds))
 }
 
-func inSeconds(seconds float64) string {
+func formatSeconds(seconds float64) string {
 	if seconds < 1 {
 		return fmt.Sprintf("%.0f ms", 1000*seconds)
 	}

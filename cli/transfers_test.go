@@ -7,6 +7,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/isonomia-mesh/isonomia/internal/testkit"
 	"github.com/isonomia-mesh/isonomia/internal/wait"
 	"github.com/isonomia-mesh/isonomia/model/config"
 	"github.com/isonomia-mesh/isonomia/node/api"
@@ -30,9 +31,7 @@ func TestUploadThatBreaksOffIsResumed(t *testing.T) {
 	writeFiles(t, dir, map[string]string{"web/large": string(file)})
 	op, _ := newOperation(n)
 	trees, err := op.packages(t.Context(), dir, &config.Model{Services: []*config.Service{packaged("web", "web")}})
-	if err != nil {
-		t.Fatal(err)
-	}
+	testkit.Check(t, err)
 	root, _ := snapshotstore.ParseID(trees["web"])
 	if whole, err := store.HasTree(t.Context(), root); !whole || n.asked("PUT /v1/objects") != 2 {
 		t.Errorf("whole: %v after %d uploads, %v", whole, n.asked("PUT /v1/objects"), err)

@@ -16,8 +16,8 @@ import (
 	"github.com/isonomia-mesh/isonomia/node/api"
 )
 
-// uiPort is tried first, so that tunnels and the page's settings outlast a restart.
-const uiPort = 7879
+// defaultUIPort is the dashboard's preferred port. A fixed port lets ssh tunnels and the browser's stored settings survive a restart.
+const defaultUIPort = 7879
 
 func newUICommand(c *console) *cobra.Command {
 	var port int
@@ -45,7 +45,7 @@ func newUICommand(c *console) *cobra.Command {
 			return c.serveUI(cmd.Context(), local, client, open)
 		}),
 	}
-	cmd.Flags().IntVar(&port, "port", uiPort, "TCP `PORT`; 0 selects any free port, as does the default if that port is in use")
+	cmd.Flags().IntVar(&port, "port", defaultUIPort, "TCP `PORT`; 0 selects any free port, as does the default if that port is in use")
 	cmd.Flags().BoolVar(&open, "open", false, "open the dashboard in a browser")
 	return cmd
 }
@@ -78,8 +78,7 @@ func (c *console) serveUI(ctx context.Context, local *web.Local, client *api.Cli
 	return local.Serve(ctx, dashboard.Files, client)
 }
 
-// openBrowser opens a private file that leads to url, because every user can read a browser's arguments. The caller
-// removes the file.
+// openBrowser opens url through a private redirect file, because every local user can read the browser's arguments. The caller removes the file.
 func openBrowser(program, url string) (page string, err error) {
 	f, err := os.CreateTemp("", "isonomia-ui-*.html")
 	if err != nil {

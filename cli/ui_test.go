@@ -7,20 +7,17 @@ import (
 	"testing"
 	"time"
 
+	"github.com/isonomia-mesh/isonomia/internal/testkit"
 	"github.com/isonomia-mesh/isonomia/internal/wait"
 )
 
 // Not parallel: a fork of another test could keep the new script busy.
 func TestBrowserGetsNoTokenInItsArguments(t *testing.T) {
 	browser := filepath.Join(t.TempDir(), "browser")
-	if err := os.WriteFile(browser, []byte("#!/bin/sh\necho \"$@\" > \"$0.args\"\n"), 0o700); err != nil {
-		t.Fatal(err)
-	}
+	testkit.Check(t, os.WriteFile(browser, []byte("#!/bin/sh\necho \"$@\" > \"$0.args\"\n"), 0o700))
 	const url = "http://127.0.0.1:1/#token=secret"
 	page, err := openBrowser(browser, url)
-	if err != nil {
-		t.Fatal(err)
-	}
+	testkit.Check(t, err)
 	defer os.Remove(page)
 	var args []byte
 	wait.Retry(t.Context(), time.Minute, time.Millisecond, func() bool {

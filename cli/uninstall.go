@@ -11,17 +11,17 @@ import (
 	"github.com/isonomia-mesh/isonomia/node/api"
 )
 
-// uninstallation is one run of node uninstall.
-type uninstallation struct {
+// uninstallCommand holds the flags and state of one run of "isonomia node uninstall".
+type uninstallCommand struct {
 	*console
 	ssh   sshFlags
 	opts  provision.UninstallOptions
 	yes   bool
-	plans []api.Plan // of the node's drain
+	plans []api.Plan // the plans for draining the node
 }
 
 func newNodeUninstallCommand(c *console) *cobra.Command {
-	u := &uninstallation{console: c}
+	u := &uninstallCommand{console: c}
 	cmd := &cobra.Command{
 		Use:   "uninstall NODE | USER@HOST",
 		Short: "Uninstall Isonomia from a machine, and keep its data",
@@ -40,24 +40,24 @@ func newNodeUninstallCommand(c *console) *cobra.Command {
 	return cmd
 }
 
-func (u *uninstallation) run(ctx context.Context, args []string) (err error) {
+func (u *uninstallCommand) run(ctx context.Context, args []string) (err error) {
 	if err := u.needsYes(u.yes || u.ssh.dryRun, "node uninstall"); err != nil {
 		return err
 	}
 	if u.opts.Options, err = u.ssh.options(ctx, u.console, args); err != nil {
 		return err
 	}
-	u.opts.Confirm = func(r provision.Removal) error { return u.ask(ctx, r) }
+	u.opts.Confirm = func(r provision.Removal) error { return u.confirmRemoval(ctx, r) }
 	u.opts.Leave = func(node string) error {
 		_, err := (&drain{console: u.console, leave: true}).drainAndLeave(ctx, u.opts.Client, node, u.plans)
 		return err
 	}
 	report, err := provision.Uninstall(ctx, u.opts)
-	return u.ssh.conclude(u.console, report, err, "uninstalled.")
+	return u.ssh.printReport(u.console, report, err, "uninstalled.")
 }
 
-// ask says what will happen, and waits for a yes.
-func (u *uninstallation) ask(ctx context.Context, r provision.Removal) (err error) {
+// confirmRemoval describes what the uninstallation will do, and asks for confirmation.
+func (u *uninstallCommand) confirmRemoval(ctx context.Context, r provision.Removal) (err error) {
 	node, dir := oneLine(r.Node), oneLine(r.Dir)
 	if r.Leaves {
 		if u.plans, err = u.opts.Client.WhatIf(ctx, api.WhatIfRequest{Nodes: []string{r.Node}, Drained: true}); err != nil {
@@ -72,7 +72,7 @@ func (u *uninstallation) ask(ctx context.Context, r provision.Removal) (err erro
 	question := fmt.Sprintf("Uninstall Isonomia from %s?", node)
 	if u.opts.DeleteData {
 		u.sayf("Everything in %s is deleted permanently, including the data of services and their snapshots. Backups on remotes stay.", dir)
-		u.sayWhatGoes(ctx, r)
+		u.printDataAtRisk(ctx, r)
 		question = fmt.Sprintf("Uninstall Isonomia from %s, and delete its data?", node)
 	} else {
 		u.sayf("The node's data stays in %s.", dir)
@@ -83,8 +83,9 @@ func (u *uninstallation) ask(ctx context.Context, r provision.Removal) (err erro
 	return u.confirm(ctx, question)
 }
 
-// sayWhatGoes names the data that only the machine has, and the newest backup of each. A node that leaves hands over all but its old copies.
-func (u *uninstallation) sayWhatGoes(ctx context.Context, r provision.Removal) {
+// printDataAtRisk lists the data that exists only on the machine, with its newest backup. A node that leaves the cluster first hands over everything
+// except its outdated copies.
+func (u *uninstallCommand) printDataAtRisk(ctx context.Context, r provision.Removal) {
 	copies, known := u.copiesInCluster(ctx, r)
 	if !known {
 		u.sayf("The cluster cannot be asked, so it is unknown whether a copy of this data exists anywhere else.")
@@ -92,7 +93,7 @@ func (u *uninstallation) sayWhatGoes(ctx context.Context, r provision.Removal) {
 	}
 	goes := func(x api.DataCopy) bool { return x.Node == r.Node && x.Only && (r.Last || x.Kind == api.CopyOld) }
 	lost := slices.DeleteFunc(slices.Clone(copies), func(x api.DataCopy) bool { return !goes(x) })
-	for _, line := range onlyThere(lost, u.now()) {
+	for _, line := range describeSoleCopies(lost, u.now()) {
 		u.sayf("%s", line)
 	}
 	for _, live := range lost {
@@ -103,13 +104,13 @@ func (u *uninstallation) sayWhatGoes(ctx context.Context, r provision.Removal) {
 		if i := slices.IndexFunc(copies, func(x api.DataCopy) bool {
 			return x.Remote != "" && x.System == live.System && x.Service == live.Service
 		}); i >= 0 {
-			backup = fmt.Sprintf("the newest backup, on %s, is %s", placeOfCopy(copies[i]), ageOfCopy(copies[i], u.now()))
+			backup = fmt.Sprintf("the newest backup, on %s, is %s", locationOfCopy(copies[i]), ageOfCopy(copies[i], u.now()))
 		}
 		u.sayf("%s", oneLine(fmt.Sprintf("data of %s: %s", live.Service, backup)))
 	}
 }
 
-func (u *uninstallation) copiesInCluster(ctx context.Context, r provision.Removal) (all []api.DataCopy, known bool) {
+func (u *uninstallCommand) copiesInCluster(ctx context.Context, r provision.Removal) (all []api.DataCopy, known bool) {
 	if !r.Last && !r.Leaves {
 		return nil, false
 	}

@@ -57,9 +57,9 @@ func newUpCommand(c *console) *cobra.Command {
 	return cmd
 }
 
-const maxWaitSeconds = 1 << 30 // more would overflow a Duration
+const maxWaitSeconds = 1 << 30 // a larger value could overflow a time.Duration
 
-// checkNoDataAtStake lets up and down go ahead without a terminal and without --yes.
+// checkNoDataAtStake returns a usage error if up or down could lose data. Only otherwise may they run without a terminal and without --yes.
 func (op *operation) checkNoDataAtStake() error {
 	what := ""
 	switch {
@@ -75,8 +75,8 @@ func (op *operation) checkNoDataAtStake() error {
 	return usagef("add --yes to go ahead without being asked for confirmation", "%s, and there is no terminal to ask on", what)
 }
 
-// dependentsIn returns, for each service of a model, the services that wait for it to start.
-func dependentsIn(m *config.Model) map[string][]string {
+// dependentsByService returns, for each service of a model, the services that wait for it to start.
+func dependentsByService(m *config.Model) map[string][]string {
 	dependents := map[string][]string{}
 	for _, svc := range m.Services {
 		for _, needed := range slices.Concat(slices.Collect(maps.Values(svc.DependsOn)), svc.ActivatesAfter) {
@@ -86,9 +86,9 @@ func dependentsIn(m *config.Model) map[string][]string {
 	return dependents
 }
 
-// othersHaveStarted returns when to stop watching a deployment that is not rolled back: once a service has failed, and all that
-// do not wait for a failed one run. The cluster retries the failed ones for ever.
-func (op *operation) othersHaveStarted() func(api.WatchEvent) bool {
+// newPartialStartCheck returns the test for when to stop watching a deployment that is not rolled back: a service has failed, and all services that
+// do not depend on it are running. The cluster retries failed services forever.
+func (op *operation) newPartialStartCheck() func(api.WatchEvent) bool {
 	blocked := map[string]bool{}
 	var block func(service string)
 	block = func(service string) {
@@ -102,7 +102,7 @@ func (op *operation) othersHaveStarted() func(api.WatchEvent) bool {
 	}
 	return func(ev api.WatchEvent) bool {
 		for _, in := range ev.Status.Instances {
-			// A retry can begin between two events, so the reason of the deployment counts too.
+			// Also check the deployment's reason, because a failed instance may be retried between two events.
 			if !in.Obsolete && (in.Phase == api.PhaseFailed || in.NoDeadline || ev.Outcome == api.OutcomeStuck && strings.HasPrefix(ev.Why, in.Service+" on ")) {
 				block(in.Service)
 			}
@@ -112,8 +112,8 @@ func (op *operation) othersHaveStarted() func(api.WatchEvent) bool {
 	}
 }
 
-// lostOthers returns the services on dead nodes, if a deployment of some other services only waits for those. It could wait for days.
-func (op *operation) lostOthers(ev api.WatchEvent, generation uint64) (lost []string) {
+// lostUnselectedServices returns the services on dead nodes, if a partial deployment waits only for them, which could take days.
+func (op *operation) lostUnselectedServices(ev api.WatchEvent, generation uint64) (lost []string) {
 	isUnderWay := func(svc api.ServiceStatus) bool { return !svc.Settled && slices.Contains(op.req.Only, svc.Name) }
 	if len(op.options.services) == 0 || len(op.req.Only) == 0 || ev.Outcome != api.OutcomeRunning || ev.Status.Generation < generation ||
 		slices.ContainsFunc(ev.Status.Services, isUnderWay) {
@@ -127,8 +127,8 @@ func (op *operation) lostOthers(ev api.WatchEvent, generation uint64) (lost []st
 	return lost
 }
 
-// keptRunning explains the end of a deployment that has failed and is not rolled back.
-func (op *operation) keptRunning(last api.WatchEvent, err error) error {
+// reportPartialFailure lists the services that keep running after a failed deployment that was not rolled back, and adapts err to say so.
+func (op *operation) reportPartialFailure(last api.WatchEvent, err error) error {
 	running := map[string]bool{}
 	for _, in := range last.Status.Instances {
 		if in.Phase == api.PhaseActive && !in.Obsolete && isProgram(in) {

@@ -8,7 +8,7 @@ import (
 	"github.com/isonomia-mesh/isonomia/node/api"
 )
 
-// verifiedCell shows a snapshot's verdict, and for a good one how long the restore took.
+// verifiedCell shows the result of a snapshot's test restore, and its duration if it passed.
 func verifiedCell(s api.Snapshot, p painter) cell {
 	switch v := s.Verification; {
 	case v.Verdict == api.VerdictVerified:
@@ -24,7 +24,7 @@ func verifiedCell(s api.Snapshot, p painter) cell {
 	}
 }
 
-// verificationNotes says why the newest verification of each service did not succeed, or what it omitted. list is sorted newest first.
+// verificationNotes explains why each service's newest test restore failed, or what it omitted. list must be sorted newest first.
 func verificationNotes(list []api.Snapshot) string {
 	var notes strings.Builder
 	told := map[string]bool{}
@@ -37,14 +37,14 @@ func verificationNotes(list []api.Snapshot) string {
 	return notes.String()
 }
 
-// restoreTally counts the results of check --restore.
+// restoreTally counts the results of the test restores that "check --restore" ran.
 type restoreTally struct{ verified, bad, untried, unverifiable int }
 
 func tallyRestores(nodes []api.NodeCheck) (t restoreTally) {
 	for _, n := range nodes {
 		t.bad += n.Unusable
 		for _, line := range n.Restored {
-			if strings.Contains(line, " was only read") { // by a node of release 85000fe
+			if strings.Contains(line, " was only read") { // this text comes from nodes of release 85000fe
 				t.unverifiable++
 			} else {
 				t.verified++

@@ -17,15 +17,15 @@ import (
 	"github.com/isonomia-mesh/isonomia/node/api"
 )
 
-// After a deployment, a machine outside the cluster comes the visitor's way. No node can see its own firewall.
+// After a deployment, the CLI connects to the published ports as a client would, because a node cannot test its own firewall.
 
 const (
-	visitPatience = 4 * time.Second
-	mostVisits    = 16
+	probeTimeout       = 4 * time.Second
+	maxProbedEndpoints = 16
 )
 
-// visit tries a system's URLs and published ports, and warns of those that fail.
-func (w *watcher) visit(ctx context.Context, status api.Status) {
+// probePublishedPorts connects to a system's URLs and published ports from this machine, and warns about those that fail.
+func (w *watcher) probePublishedPorts(ctx context.Context, status api.Status) {
 	if w.connected == nil || w.connected.Login() == nil {
 		return
 	}
@@ -35,12 +35,12 @@ func (w *watcher) visit(ctx context.Context, status api.Status) {
 			places = append(places, slices.DeleteFunc(slices.Clone(r.Published), isInAnotherPrivateNetwork)...)
 		}
 	}
-	ctx, cancel := context.WithTimeout(ctx, visitPatience)
+	ctx, cancel := context.WithTimeout(ctx, probeTimeout)
 	defer cancel()
-	warnings := make([]string, min(len(places), mostVisits))
+	warnings := make([]string, min(len(places), maxProbedEndpoints))
 	var visits sync.WaitGroup
 	for i := range warnings {
-		visits.Go(func() { warnings[i] = visitPlace(ctx, places[i]) })
+		visits.Go(func() { warnings[i] = probeEndpoint(ctx, places[i]) })
 	}
 	visits.Wait()
 	for _, line := range warnings {
@@ -50,26 +50,26 @@ func (w *watcher) visit(ctx context.Context, status api.Status) {
 	}
 }
 
-// isInAnotherPrivateNetwork reports whether HOST:PORT is not meant for this machine.
+// isInAnotherPrivateNetwork reports whether HOST:PORT is a private address outside this machine's networks, and so is not worth probing.
 func isInAnotherPrivateNetwork(place string) bool {
 	host, _, _ := net.SplitHostPort(place)
-	own, _ := net.InterfaceAddrs() // without them, it is not tried
+	own, _ := net.InterfaceAddrs() // on an error, no private address is probed
 	return serving.IsPrivate(host) && !slices.ContainsFunc(own, func(a net.Addr) bool {
 		network, ok := a.(*net.IPNet)
 		return ok && network.Contains(net.ParseIP(host))
 	})
 }
 
-// visitPlace takes a URL or HOST:PORT, and returns a warning or "". It leaves names and certificates to the cluster, which watches them.
-func visitPlace(ctx context.Context, place string) string {
+// probeEndpoint tests a URL or HOST:PORT, and returns a warning or "". It ignores DNS and certificate errors, which the cluster monitors itself.
+func probeEndpoint(ctx context.Context, place string) string {
 	if !strings.Contains(place, "://") {
-		return knock(ctx, place, place)
+		return probeTCPPort(ctx, place, place)
 	}
 	u, err := url.Parse(place)
 	if err != nil {
 		return ""
 	}
-	if warning := knock(ctx, place, net.JoinHostPort(u.Hostname(), portOfURL(u))); warning != "" {
+	if warning := probeTCPPort(ctx, place, net.JoinHostPort(u.Hostname(), portOfURL(u))); warning != "" {
 		return warning
 	}
 	if redirects.ForEver(ctx, place+"/", nil) {
@@ -85,7 +85,7 @@ func portOfURL(u *url.URL) string {
 	return map[string]string{"http": "80", "https": "443"}[u.Scheme]
 }
 
-func knock(ctx context.Context, place, address string) string {
+func probeTCPPort(ctx context.Context, place, address string) string {
 	conn, err := new(net.Dialer).DialContext(ctx, "tcp", address)
 	if err == nil {
 		conn.Close()

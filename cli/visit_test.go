@@ -19,7 +19,7 @@ func TestVisitPlace(t *testing.T) {
 		server.URL + "/loop": "trusted_proxies", server.URL + "/once": "", server.Listener.Addr().String(): "",
 		closed: "ufw allow 0/tcp", "https://" + closed: "ufw allow 0/tcp",
 	} {
-		if got := visitPlace(t.Context(), place); !strings.Contains(got, want) || (got == "") != (want == "") {
+		if got := probeEndpoint(t.Context(), place); !strings.Contains(got, want) || (got == "") != (want == "") {
 			t.Errorf("%s: got %q, want %q", place, got, want)
 		}
 	}

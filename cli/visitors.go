@@ -12,19 +12,19 @@ import (
 	"github.com/isonomia-mesh/isonomia/node/api"
 )
 
-// showVisitors tells what the visitors of a settled system do not get yet. A deployment waits for neither ports nor certificates,
-// so this gives them a moment.
-func (w *watcher) showVisitors(ctx context.Context) {
+// printIngressWarnings says what does not work yet for the clients of a deployed system. It first waits briefly, because a deployment does not wait
+// for ports or certificates.
+func (w *watcher) printIngressWarnings(ctx context.Context) {
 	const patience = 3 * time.Second
 	ctx, cancel := context.WithTimeout(ctx, patience)
 	defer cancel()
 	var lines []string
-	wait.Retry(ctx, patience, firstPause, func() (final bool) {
+	wait.Retry(ctx, patience, firstPollInterval, func() (final bool) {
 		all, err := w.client.Ingresses(ctx, w.system)
-		if err != nil { // the deployment has succeeded either way
+		if err != nil { // ignore the error, because the deployment has already succeeded
 			return true
 		}
-		lines, final = visitorWarnings(all, w.now())
+		lines, final = ingressWarnings(all, w.now())
 		return final
 	})
 	for _, line := range lines {
@@ -35,8 +35,8 @@ func (w *watcher) showVisitors(ctx context.Context) {
 	}
 }
 
-// visitorWarnings returns a line for each of the first things that visitors miss. final is false if they may be gone in a moment.
-func visitorWarnings(all []api.Ingress, now time.Time) (lines []string, final bool) {
+// ingressWarnings returns the first few reasons why clients are not served yet. final is false if they may resolve themselves shortly.
+func ingressWarnings(all []api.Ingress, now time.Time) (lines []string, final bool) {
 	const most = 5
 	final = true
 	for _, in := range all {
@@ -48,7 +48,7 @@ func visitorWarnings(all []api.Ingress, now time.Time) (lines []string, final bo
 		for _, loss := range in.Losses {
 			lines = append(lines, loss+".")
 		}
-		pending := pendingWays(in)
+		pending := pendingAddressWarnings(in)
 		lines, final = slices.Concat(lines, in.Faults, pending), final && len(pending) == 0
 		for _, c := range in.Certificates {
 			if c.NotAfter.After(now) {
@@ -68,8 +68,8 @@ func visitorWarnings(all []api.Ingress, now time.Time) (lines []string, final bo
 	return lines, final
 }
 
-// pendingWays returns a line for each floating address and each host that leads nowhere yet, unless a fault says why.
-func pendingWays(in api.Ingress) (lines []string) {
+// pendingAddressWarnings returns a line for each unassigned floating address and each host without DNS records, unless a fault explains them.
+func pendingAddressWarnings(in api.Ingress) (lines []string) {
 	if len(in.Faults) > 0 {
 		return nil
 	}

@@ -21,7 +21,7 @@ func TestVisitorWarnings(t *testing.T) {
 		{api.Ingress{Certificates: []api.Certificate{{Host: hosts[0], Failure: "the CA is away"}}, Plain: hosts}, "the CA is away. Until then, its visitors stay on plain HTTP", true},
 		{api.Ingress{Hosts: hosts, Nodes: []api.IngressNode{{Name: "n1", Fault: "port 80", Unbound: true}}}, "at n1: port 80", false},
 	} {
-		lines, final := visitorWarnings([]api.Ingress{c.in}, now)
+		lines, final := ingressWarnings([]api.Ingress{c.in}, now)
 		if got := strings.Join(lines, "\n"); final != c.final || !strings.Contains(got, c.want) || (got == "") != (c.want == "") {
 			t.Errorf("%+v: %q, final: %t", c.in, got, final)
 		}

@@ -21,12 +21,12 @@ import (
 	"github.com/isonomia-mesh/isonomia/node/api"
 )
 
-const dockerPrefix = "docker:"
+const dockerVolumePrefix = "docker:"
 
 type importFlags struct {
 	given      []string
 	fromDocker bool
-	replaced   []string // the volumes whose kept data an import replaces
+	replaced   []string // the volumes whose retained data the import will overwrite
 }
 
 func (f *importFlags) register(cmd *cobra.Command) {
@@ -35,7 +35,7 @@ func (f *importFlags) register(cmd *cobra.Command) {
 	_ = cmd.RegisterFlagCompletionFunc("import", cobra.NoFileCompletions)
 }
 
-// sources returns those of --import by service.
+// sources parses the --import flags, and returns each source by the name of its volume's service.
 func (f *importFlags) sources(m *config.Model, labels label.Set) (map[string]string, error) {
 	var volumes []string
 	for _, svc := range m.Services {
@@ -57,20 +57,20 @@ func (f *importFlags) sources(m *config.Model, labels label.Set) (map[string]str
 	return all, nil
 }
 
-// volumeImport is data of this machine with which a volume begins.
+// volumeImport is local data that becomes the initial content of a volume.
 type volumeImport struct {
 	compose.Data
 	service string
-	holder  *config.Service // the volume, or the server that stands in for it
+	holder  *config.Service // the volume's service, or the database server that holds the volume's data
 	survey  intake.Survey
 }
 
-func (v volumeImport) inDocker(ctx context.Context, name string) volumeImport {
+func (v volumeImport) fromDockerVolume(ctx context.Context, name string) volumeImport {
 	v.Data = compose.Data{Docker: name, Dir: compose.DockerVolume(ctx, name), Shown: "Docker's volume " + name, External: v.External}
 	return v
 }
 
-// importData sends existing data for the volumes that have none yet, and completes the request. A plan only looks at them.
+// importData uploads local data for the volumes that have none yet, and adds it to the request. A dry run only inspects the data.
 func (op *operation) importData(ctx context.Context, m *config.Model) error {
 	if op.imports.fromDocker && op.compose.model != nil {
 		for _, volume := range op.compose.model.Anonymous {
@@ -82,13 +82,13 @@ func (op *operation) importData(ctx context.Context, m *config.Model) error {
 		return err
 	}
 	op.req.Imports = map[string]string{}
-	for i := range all { // first, so that one refusal wastes no upload
+	for i := range all { // inspect all sources first, so that a rejected one does not waste the uploads before it
 		v := &all[i]
-		switch err := op.surveyImport(ctx, v); {
+		switch err := op.inspectImport(ctx, v); {
 		case errors.Is(err, intake.ErrInUse) && op.dryRun:
 			op.notes = append(op.notes, fmt.Sprintf("a deploy would not import %s now: %v", v.Shown, err))
 		case err != nil:
-			return v.explain(err)
+			return v.wrapError(err)
 		default:
 			name := cmp.Or(op.req.Labels[v.service], v.service)
 			source := v.Shown
@@ -104,7 +104,7 @@ func (op *operation) importData(ctx context.Context, m *config.Model) error {
 	}
 	for _, v := range all {
 		if op.req.Imports[v.service], err = op.sendImport(ctx, v); err != nil {
-			return v.explain(err)
+			return v.wrapError(err)
 		}
 	}
 	return nil
@@ -124,8 +124,8 @@ func (op *operation) chooseImports(ctx context.Context, m *config.Model) (chosen
 		return nil, err
 	}
 	var offered []volumeImport
-	var absent []string // of what --from-docker asks for
-	found := false      // a named volume, now or at an earlier deploy
+	var absent []string // Docker volumes that --from-docker expects, but that do not exist
+	found := false      // whether a named volume was imported, now or by an earlier deploy
 	for _, name := range slices.Compact(slices.Sorted(slices.Values(append(state.SortedKeys(given), state.SortedKeys(data)...)))) {
 		v, standing := volumeImport{Data: data[name], service: name, holder: m.VolumeHolder(name)}, plan.Standing(has.Standings[name])
 		asked := given[name] != "" || op.imports.fromDocker && v.Docker+v.Dir != ""
@@ -137,7 +137,7 @@ func (op *operation) chooseImports(ctx context.Context, m *config.Model) (chosen
 		}
 		switch v = v.locate(ctx, given[name]); {
 		case v.Dir == "" && (given[name] != "" || v.External && standing == plan.VolumeNew):
-			return nil, v.explain(fs.ErrNotExist)
+			return nil, v.wrapError(fs.ErrNotExist)
 		case v.Dir == "" && asked:
 			absent = append(absent, v.Docker)
 			op.notes = append(op.notes, fmt.Sprintf("%s gets no data: %s is not on this machine", name, v.Shown))
@@ -151,7 +151,7 @@ func (op *operation) chooseImports(ctx context.Context, m *config.Model) (chosen
 			offered = append(offered, v)
 		}
 	}
-	if len(offered) > 0 && op.acceptsOffer(ctx, offered) {
+	if len(offered) > 0 && op.confirmDockerImport(ctx, offered) {
 		chosen = append(chosen, offered...)
 	}
 	if len(absent) > 0 && !found {
@@ -161,10 +161,10 @@ func (op *operation) chooseImports(ctx context.Context, m *config.Model) (chosen
 	return chosen, nil
 }
 
-// locate sets Dir, unless there are no data. source is that of --import, if any.
+// locate returns v with Dir set to the data's local path, or empty if there is no data. source is the value of --import, if any.
 func (v volumeImport) locate(ctx context.Context, source string) volumeImport {
-	if name, ok := strings.CutPrefix(source, dockerPrefix); ok || source == "" && v.Docker != "" {
-		return v.inDocker(ctx, cmp.Or(name, v.Docker))
+	if name, ok := strings.CutPrefix(source, dockerVolumePrefix); ok || source == "" && v.Docker != "" {
+		return v.fromDockerVolume(ctx, cmp.Or(name, v.Docker))
 	}
 	if path, _ := filepath.Abs(source); source != "" && path != v.Dir {
 		v.Data = compose.Data{Dir: path, Shown: source, ForUser: v.ForUser}
@@ -172,8 +172,8 @@ func (v volumeImport) locate(ctx context.Context, source string) volumeImport {
 	return v
 }
 
-// acceptsOffer needs a person: on a laptop, Docker's volumes have the data of tests.
-func (op *operation) acceptsOffer(ctx context.Context, offered []volumeImport) bool {
+// confirmDockerImport asks whether to import Docker's volumes. --yes is not enough, because on a laptop those volumes often hold test data.
+func (op *operation) confirmDockerImport(ctx context.Context, offered []volumeImport) bool {
 	var names []string
 	for _, v := range offered {
 		names = append(names, v.Docker)
@@ -186,7 +186,7 @@ func (op *operation) acceptsOffer(ctx context.Context, offered []volumeImport) b
 	return op.confirm(ctx, offer+". Start with a copy of that data?") == nil
 }
 
-func (op *operation) surveyImport(ctx context.Context, v *volumeImport) (err error) {
+func (op *operation) inspectImport(ctx context.Context, v *volumeImport) (err error) {
 	if users := compose.DockerUsers(ctx, cmp.Or(v.Docker, v.Dir)); len(users) > 0 {
 		return fmt.Errorf("%w: Docker runs %s", intake.ErrInUse, strings.Join(users, ", "))
 	}
@@ -212,7 +212,7 @@ func (op *operation) surveyImport(ctx context.Context, v *volumeImport) (err err
 	return nil
 }
 
-func (v volumeImport) explain(err error) error {
+func (v volumeImport) wrapError(err error) error {
 	e := &api.Error{Code: api.CodeFailed, Message: err.Error()}
 	switch {
 	case errors.Is(err, context.Canceled):

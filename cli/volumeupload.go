@@ -16,12 +16,12 @@ import (
 )
 
 const (
-	// importTries is how often an upload is taken up again without getting further.
-	importTries = 30
-	importPause = 2 * time.Second
+	// maxImportAttempts is how often an interrupted upload is resumed without making progress.
+	maxImportAttempts   = 30
+	importRetryInterval = 2 * time.Second
 )
 
-// sendImport returns the id of the snapshot.
+// sendImport uploads a volume's data, resuming after interruptions, and returns the ID of the resulting snapshot.
 func (op *operation) sendImport(ctx context.Context, v volumeImport) (string, error) {
 	var read atomic.Int64
 	show := progress.Lines(op.talk(), 0)
@@ -37,16 +37,16 @@ func (op *operation) sendImport(ctx context.Context, v volumeImport) (string, er
 		}
 		if err == nil && at.Snapshot == "" {
 			read.Store(0)
-			at, err = op.sendRest(ctx, req, v, &importTail{from: at.Received, read: &read})
+			at, err = op.sendRemainingImport(ctx, req, v, &resumeWriter{from: at.Received, read: &read})
 		}
-		if interrupted := api.CodeOf(err) == api.CodeUnreachable || api.CodeOf(err) == api.CodeStale; !interrupted || tries == importTries {
+		if interrupted := api.CodeOf(err) == api.CodeUnreachable || api.CodeOf(err) == api.CodeStale; !interrupted || tries == maxImportAttempts {
 			return at.Snapshot, err
 		}
-		wait.For(ctx, importPause)
+		wait.For(ctx, importRetryInterval)
 	}
 }
 
-func (op *operation) sendRest(ctx context.Context, req api.ImportRequest, v volumeImport, tail *importTail) (api.Import, error) {
+func (op *operation) sendRemainingImport(ctx context.Context, req api.ImportRequest, v volumeImport, tail *resumeWriter) (api.Import, error) {
 	body, w := io.Pipe()
 	compressed, err := zstd.NewWriter(w, zstd.WithEncoderLevel(zstd.SpeedFastest), zstd.WithEncoderConcurrency(1))
 	if err != nil {
@@ -70,14 +70,14 @@ func (op *operation) sendRest(ctx context.Context, req api.ImportRequest, v volu
 	return at, err
 }
 
-// importTail passes on an archive from an offset.
-type importTail struct {
+// resumeWriter discards the first from bytes of an archive, which the node already has, and writes the rest.
+type resumeWriter struct {
 	to   io.Writer
 	from int64
 	read *atomic.Int64
 }
 
-func (t *importTail) Write(b []byte) (int, error) {
+func (t *resumeWriter) Write(b []byte) (int, error) {
 	known := min(max(t.from-t.read.Load(), 0), int64(len(b)))
 	t.read.Add(int64(len(b)))
 	_, err := t.to.Write(b[known:])

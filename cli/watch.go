@@ -65,11 +65,11 @@ func (c *console) watch(ctx context.Context, node *api.Client, d *client.Deploym
 		w.sayf("%s: generation %d succeeded in %s, with %s.", w.paint().green("Settled"), last.Status.Generation, took, active)
 		if urls := renderURLs(last.Status, w.paint()); urls != "" {
 			w.sayf("%s", strings.TrimSpace(urls))
-			w.showVisitors(ctx)
+			w.printIngressWarnings(ctx)
 		}
-		w.visit(ctx, last.Status)
-		if line := unsyncedMirror(last.Status); line != "" {
-			w.sayf("%s %s", line, w.hinted("To see its progress: isonomia status"))
+		w.probePublishedPorts(ctx, last.Status)
+		if line := unsyncedMirrorWarning(last.Status); line != "" {
+			w.sayf("%s %s", line, w.adaptHint("To see its progress: isonomia status"))
 		}
 		for _, line := range w.startWarnings(last.Status, true) {
 			w.sayf("%s", line)
@@ -149,7 +149,7 @@ func (t *tracker) observe(s api.Status, p painter) []string {
 		before, known := t.rows[key]
 		changed := before.Phase != in.Phase || before.Attempts != in.Attempts
 		quiet := t.brief && underWay(in) || in.Phase == api.PhasePlanned || in.Phase == api.PhasePrepared || first && (in.Phase == api.PhaseActive || in.Phase == api.PhaseSleeping || in.Phase == api.PhaseDone || in.Phase == api.PhaseStopped)
-		beginsToWait := in.Phase == api.PhasePlanned && in.Reason != before.Reason && strings.HasPrefix(in.Reason, waitsForSnapshot)
+		beginsToWait := in.Phase == api.PhasePlanned && in.Reason != before.Reason && strings.HasPrefix(in.Reason, waitsForSnapshotPrefix)
 		if (!known || changed) && !quiet || beginsToWait {
 			lines = append(lines, phaseLine(in, p))
 		}
@@ -174,7 +174,7 @@ func phaseLine(in api.Instance, p painter) string {
 	if paint != nil {
 		phase = paint(phase)
 	}
-	line := fmt.Sprintf("  %s on %s: %s", oneLine(shownName(in.Service, in.Label, in.Index)), oneLine(in.Node), phase)
+	line := fmt.Sprintf("  %s on %s: %s", oneLine(displayName(in.Service, in.Label, in.Index)), oneLine(in.Node), phase)
 	if by, stoppedByHand := strings.CutPrefix(in.Reason, "stopped by "); stoppedByHand && in.Phase == api.PhaseStopped {
 		line += " by " + oneLine(by)
 	} else if in.Reason != "" && in.Phase != api.PhaseActive {

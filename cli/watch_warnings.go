@@ -8,22 +8,22 @@ import (
 	"github.com/isonomia-mesh/isonomia/node/api"
 )
 
-// skippedSnapshot follows the name of a store in the warnings of plan.DescribeSkippedSnapshot.
-const skippedSnapshot = " gets no snapshot before this update"
+// skippedSnapshotText follows the name of a volume or database in the warnings of plan.DescribeSkippedSnapshot.
+const skippedSnapshotText = " gets no snapshot before this update"
 
-// waitsForSnapshot begins the reason of an instance whose snapshot before an update takes long.
-const waitsForSnapshot = "it waits for a snapshot of "
+// waitsForSnapshotPrefix begins the status reason of an instance whose pre-update snapshot is taking a long time.
+const waitsForSnapshotPrefix = "it waits for a snapshot of "
 
 func isStillStarting(in api.Instance) bool {
 	return in.Phase == api.PhaseStarting || in.StartIncomplete
 }
 
-// startWarnings returns a line for each warning that was not shown yet, such as that a new version answers with errors.
-// Until the deployment has settled, only instances that are starting count.
+// startWarnings returns a line for each instance warning not yet shown, such as that a new version answers with errors. Until the deployment has
+// settled, it considers only instances that are starting.
 func (w *watcher) startWarnings(s api.Status, settled bool) (lines []string) {
 	told := map[string]bool{}
 	for _, in := range s.Instances {
-		in.StartWarning = withoutPlanned(in.StartWarning, w.planWarnings)
+		in.StartWarning = dropAnnouncedWarnings(in.StartWarning, w.planWarnings)
 		key := in.Service + " " + in.StartWarning
 		if in.StartWarning == "" || in.Obsolete || told[in.Service] || !settled && !isStillStarting(in) {
 			continue
@@ -31,19 +31,19 @@ func (w *watcher) startWarnings(s api.Status, settled bool) (lines []string) {
 		if told[in.Service] = true; !w.warned[key] {
 			w.warned[key] = true
 			see := "logs " + oneLine(in.Service)
-			if strings.Contains(in.StartWarning, skippedSnapshot) {
+			if strings.Contains(in.StartWarning, skippedSnapshotText) {
 				see = "snapshots"
 			}
-			lines = append(lines, w.hinted(fmt.Sprintf("%s %s on %s: %s. See isonomia %s", w.paint().yellow("Warning:"), oneLine(in.Service), oneLine(in.Node), oneLine(in.StartWarning), see)))
+			lines = append(lines, w.adaptHint(fmt.Sprintf("%s %s on %s: %s. See isonomia %s", w.paint().yellow("Warning:"), oneLine(in.Service), oneLine(in.Node), oneLine(in.StartWarning), see)))
 		}
 	}
 	return lines
 }
 
-// withoutPlanned removes from an instance's warnings each skipped snapshot that the plan has announced. Their figures may differ.
-func withoutPlanned(warnings string, planned []string) string {
+// dropAnnouncedWarnings removes the skipped-snapshot warnings that the plan already showed. It compares prefixes, since their figures may differ.
+func dropAnnouncedWarnings(warnings string, planned []string) string {
 	return strings.Join(slices.DeleteFunc(strings.Split(warnings, "; "), func(warning string) bool {
-		store, _, isSkip := strings.Cut(warning, skippedSnapshot)
-		return isSkip && slices.ContainsFunc(planned, func(told string) bool { return strings.HasPrefix(told, store+skippedSnapshot) })
+		store, _, isSkip := strings.Cut(warning, skippedSnapshotText)
+		return isSkip && slices.ContainsFunc(planned, func(told string) bool { return strings.HasPrefix(told, store+skippedSnapshotText) })
 	}), "; ")
 }

@@ -8,13 +8,13 @@ import (
 	"github.com/isonomia-mesh/isonomia/node/api"
 )
 
-// showForecast shows the answer of whatif: first the quorum, on which all the rest depends.
+// showForecast prints the answer of whatif, starting with the effect on the quorum, on which everything else depends.
 func (c *console) showForecast(plans []api.Plan) {
 	if len(plans) == 0 || plans[0].Quorum == nil {
 		c.showPlans(plans)
 		return
 	}
-	c.sayContext()
+	c.printContext()
 	quorum, p, width := plans[0].Quorum, c.paint(), c.wrapWidth()
 	fmt.Fprintln(c.out, strings.Join(fold(oneLine(quorum.Message), width), "\n"))
 	said := quorum.Lost
@@ -22,7 +22,7 @@ func (c *console) showForecast(plans []api.Plan) {
 		plan.Warnings = slices.DeleteFunc(plan.Warnings, func(w string) bool { return w == quorum.Message })
 		switch {
 		case len(plan.Outlook) > 0:
-			fmt.Fprintf(c.out, "\nSystem %s:\n%s%s", p.bold(oneLine(plan.System)), changeTable(plan.Outlook, p).render(width)+renderCost(plan.FailureCost, p, width), renderWarnings(plan.Warnings, p, width))
+			fmt.Fprintf(c.out, "\nSystem %s:\n%s%s", p.bold(oneLine(plan.System)), changeTable(plan.Outlook, p).render(width)+renderFailureCost(plan.FailureCost, p, width), renderWarnings(plan.Warnings, p, width))
 		case !plan.Empty || len(plan.Warnings) > 0 || plan.FailureCost != nil:
 			fmt.Fprint(c.out, "\n"+renderForecast(plan, p, width))
 		default:
@@ -35,10 +35,10 @@ func (c *console) showForecast(plans []api.Plan) {
 	}
 }
 
-// renderForecast is renderPlan for nodes that fail or are drained: visitors may notice that although no instance moves.
+// renderForecast is like renderPlan, for nodes that fail or are drained. It also shows the effects on clients when no instance moves.
 func renderForecast(plan api.Plan, p painter, width int) string {
 	if !plan.Empty {
 		return renderPlan(plan, p, width)
 	}
-	return fmt.Sprintf("System %s: nothing would move.\n%s", p.bold(oneLine(plan.System)), renderCost(plan.FailureCost, p, width)+renderWarnings(plan.Warnings, p, width))
+	return fmt.Sprintf("System %s: nothing would move.\n%s", p.bold(oneLine(plan.System)), renderFailureCost(plan.FailureCost, p, width)+renderWarnings(plan.Warnings, p, width))
 }

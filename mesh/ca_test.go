@@ -6,6 +6,8 @@ import (
 	"crypto/x509"
 	"testing"
 	"time"
+
+	"github.com/isonomia-mesh/isonomia/internal/testkit"
 )
 
 func TestOnlyTheDatesOfALeafCount(t *testing.T) {
@@ -19,9 +21,7 @@ func TestOnlyTheDatesOfALeafCount(t *testing.T) {
 		return cert
 	}
 	ca, err := NewCA("test")
-	if err != nil {
-		t.Fatal(err)
-	}
+	testkit.Check(t, err)
 	founded := time.Now()
 	ca.Cert.NotBefore, ca.Cert.NotAfter = founded, founded.AddDate(10, 0, 0) // as the releases made it
 	ca.Cert = parsed(x509.CreateCertificate(rand.Reader, ca.Cert, ca.Cert, ca.Key.Public(), ca.Key))

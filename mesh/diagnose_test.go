@@ -9,18 +9,16 @@ import (
 	"syscall"
 	"testing"
 	"time"
+
+	"github.com/isonomia-mesh/isonomia/internal/testkit"
 )
 
 func TestJoinTellsSilenceFromRefusal(t *testing.T) {
 	t.Parallel()
 	id, err := LoadIdentity(t.TempDir())
-	if err != nil {
-		t.Fatal(err)
-	}
+	testkit.Check(t, err)
 	silent, err := listenUDP("127.0.0.1:0")
-	if err != nil {
-		t.Fatal(err)
-	}
+	testkit.Check(t, err)
 	for _, want := range []string{"no answer from UDP port", "refused"} {
 		ctx, cancel := context.WithTimeout(t.Context(), time.Second)
 		_, err := Join(ctx, silent.LocalAddr().String(), id, "", nil)

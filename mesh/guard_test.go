@@ -15,6 +15,8 @@ import (
 	"time"
 
 	"github.com/hashicorp/go-msgpack/v2/codec"
+
+	"github.com/isonomia-mesh/isonomia/internal/testkit"
 )
 
 // Kinds that no release sends.
@@ -133,9 +135,7 @@ func badStreamMessages() map[string][]byte {
 func sendStream(t *testing.T, from, to *Mesh, b []byte) {
 	t.Helper()
 	c, err := from.Dial(t.Context(), to.ID(), ProtoGossip)
-	if err != nil {
-		t.Fatal(err)
-	}
+	testkit.Check(t, err)
 	defer c.Close()
 	_, _ = c.Write(b) // a refusal resets the stream
 	_, _ = io.Copy(io.Discard, c)
@@ -143,9 +143,7 @@ func sendStream(t *testing.T, from, to *Mesh, b []byte) {
 
 func sendDatagram(t *testing.T, from, to *Mesh, b []byte) {
 	t.Helper()
-	if err := (&transport{m: from}).send(b, netip.MustParseAddrPort(to.Addr())); err != nil {
-		t.Fatal(err)
-	}
+	testkit.Check(t, (&transport{m: from}).send(b, netip.MustParseAddrPort(to.Addr())))
 }
 
 // allocatesLittle counts for the whole process, so its callers are not parallel.

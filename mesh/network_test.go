@@ -8,6 +8,8 @@ import (
 	"sync"
 	"testing"
 	"time"
+
+	"github.com/isonomia-mesh/isonomia/internal/testkit"
 )
 
 // network lies between the sockets of some members. It loses and delays their packets, and has an MTU of 1280.
@@ -50,9 +52,7 @@ func (n *network) add(name string, nat bool) *host {
 		_, err := h.listen(bind)
 		return h, err
 	})
-	if err != nil {
-		n.t.Fatal(err)
-	}
+	testkit.Check(n.t, err)
 	n.change(func() { n.hosts[addrPortOf(h.LocalAddr())] = h })
 	echo(n.t, h.m, ProtoRPC)
 	echo(n.t, h.m, ProtoBlob)

@@ -12,6 +12,8 @@ import (
 	"testing"
 	"testing/synctest"
 	"time"
+
+	"github.com/isonomia-mesh/isonomia/internal/testkit"
 )
 
 // crowd starts members that join the first one. listen makes their sockets.
@@ -20,14 +22,10 @@ func (c *testCluster) crowd(t *testing.T, size int, listen func(string) (net.Pac
 	var all []*Mesh
 	for i := range size {
 		m, err := open(t.Context(), c.config(t, strconv.Itoa(i)), listen)
-		if err != nil {
-			t.Fatal(err)
-		}
+		testkit.Check(t, err)
 		t.Cleanup(func() { _ = m.Close() })
 		all = append(all, m)
-		if err := m.Rejoin(all[0].Addr()); err != nil {
-			t.Fatal(err)
-		}
+		testkit.Check(t, m.Rejoin(all[0].Addr()))
 	}
 	awaitStatus(t, StatusAlive, all...)
 	return all
@@ -45,9 +43,7 @@ func TestJoinTakesFewHandshakes(t *testing.T) {
 	}
 	m := openTest(t, cfg)
 	for _, o := range all {
-		if err := m.Rejoin(o.Addr()); err != nil {
-			t.Fatal(err)
-		}
+		testkit.Check(t, m.Rejoin(o.Addr()))
 	}
 	awaitStatus(t, StatusAlive, append(all, m)...)
 	await(t, "the end of the search", func() error {

@@ -10,6 +10,8 @@ import (
 	"sync/atomic"
 	"testing"
 	"time"
+
+	"github.com/isonomia-mesh/isonomia/internal/testkit"
 )
 
 func TestPassage(t *testing.T) {
@@ -31,9 +33,7 @@ func TestPassage(t *testing.T) {
 		return []string{dead.ID(), manager.ID()}, nil
 	}
 	worker := openTest(t, cfg)
-	if err := worker.Rejoin(dead.Addr(), manager.Addr(), other.Addr()); err != nil {
-		t.Fatal(err)
-	}
+	testkit.Check(t, worker.Rejoin(dead.Addr(), manager.Addr(), other.Addr()))
 	awaitStatus(t, StatusAlive, worker, dead, manager, other)
 	crash(dead)
 	echo(t, manager, ProtoPerson)
@@ -43,17 +43,13 @@ func TestPassage(t *testing.T) {
 	}
 
 	v, err := through(worker, ann)
-	if err != nil {
-		t.Fatal(err)
-	}
+	testkit.Check(t, err)
 	defer v.Close()
 	if !manager.id.Public().Equal(v.Chain[0].PublicKey) {
 		t.Error("the handshake was not with the manager")
 	}
 	conn, err := v.Dial(t.Context())
-	if err != nil {
-		t.Fatal(err)
-	}
+	testkit.Check(t, err)
 	text := strings.Repeat("0123456789", 30_000)
 	go func() { _, _ = io.WriteString(conn, text) }()
 	want := ann.ID + "\n" + text

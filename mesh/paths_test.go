@@ -15,6 +15,8 @@ import (
 	"time"
 
 	"github.com/quic-go/quic-go"
+
+	"github.com/isonomia-mesh/isonomia/internal/testkit"
 )
 
 var _ quic.OOBCapablePacketConn = (*batchSocket)(nil) // or quic-go silently takes its slow path
@@ -23,9 +25,7 @@ var _ quic.OOBCapablePacketConn = (*batchSocket)(nil) // or quic-go silently tak
 func gather(t *testing.T, all ...*host) {
 	t.Helper()
 	for i, h := range all[1:] {
-		if err := h.m.Rejoin(all[0].m.Addr()); err != nil {
-			t.Fatal(err)
-		}
+		testkit.Check(t, h.m.Rejoin(all[0].m.Addr()))
 		await(t, "gossip", func() error {
 			for _, o := range all[:i+1] {
 				if h.m.Status(o.m.ID()) != StatusAlive || o.m.Status(h.m.ID()) != StatusAlive {
@@ -43,9 +43,7 @@ func converse(t *testing.T, from, to *Mesh) func() {
 	var streams []net.Conn
 	for _, p := range []Proto{ProtoRPC, ProtoBlob} {
 		c, err := from.Dial(t.Context(), to.ID(), p)
-		if err != nil {
-			t.Fatal(err)
-		}
+		testkit.Check(t, err)
 		t.Cleanup(func() { _ = c.Close() })
 		_ = c.SetDeadline(time.Now().Add(time.Minute))
 		var caller string
@@ -180,9 +178,7 @@ func TestImpatientCallersGetALink(t *testing.T) {
 // idlePaths returns the paths of a mesh that has no socket and knows two members.
 func idlePaths(t *testing.T) (ps *paths, a, b *peer) {
 	m, err := prepare(newTestCluster(t).config(t, "m"))
-	if err != nil {
-		t.Fatal(err)
-	}
+	testkit.Check(t, err)
 	t.Cleanup(m.cancel)
 	m.paths.setKeys([][]byte{[]byte("new"), []byte("old")})
 	return m.paths, m.table.get(fingerprint([]byte("a"))), m.table.get(fingerprint([]byte("b")))

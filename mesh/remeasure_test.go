@@ -5,6 +5,8 @@ import (
 	"time"
 
 	"github.com/quic-go/quic-go"
+
+	"github.com/isonomia-mesh/isonomia/internal/testkit"
 )
 
 func TestGaugeNoticesAStuckRoundTrip(t *testing.T) {
@@ -31,9 +33,7 @@ func TestTrickleMeasuresTheRoundTrip(t *testing.T) {
 	a, b := n.add("a", false), n.add("b", false)
 	gather(t, a, b)
 	l, err := a.m.linkTo(t.Context(), b.m.ID(), control)
-	if err != nil {
-		t.Fatal(err)
-	}
+	testkit.Check(t, err)
 	n.change(func() { n.delay = oneWay })
 	for range 3 { // an acknowledgement from before the change ends a trickle early
 		l.trickle(t.Context(), l.qc.ConnectionStats().LatestRTT)

@@ -7,6 +7,8 @@ import (
 	"net/netip"
 	"testing"
 	"time"
+
+	"github.com/isonomia-mesh/isonomia/internal/testkit"
 )
 
 func TestSurvey(t *testing.T) {
@@ -46,9 +48,7 @@ func TestSurveyIsNoAmplifier(t *testing.T) {
 func TestSurveyOfAnotherProgram_Long(t *testing.T) {
 	t.Parallel()
 	c, err := net.ListenPacket("udp", "127.0.0.1:0")
-	if err != nil {
-		t.Fatal(err)
-	}
+	testkit.Check(t, err)
 	defer c.Close()
 	go func() {
 		for buf := make([]byte, 1500); ; {
@@ -67,13 +67,9 @@ func TestSurveyOfAnotherProgram_Long(t *testing.T) {
 func TestStartOutwaitsATrialOfItsPort(t *testing.T) {
 	t.Parallel()
 	trial, err := bindUDP("127.0.0.39:0") // an address at which no other test takes the port
-	if err != nil {
-		t.Fatal(err)
-	}
+	testkit.Check(t, err)
 	time.AfterFunc(surveyPause/2, func() { _ = trial.Close() })
 	c, err := listenUDP(trial.LocalAddr().String())
-	if err != nil {
-		t.Fatal(err)
-	}
+	testkit.Check(t, err)
 	_ = c.Close()
 }

@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"github.com/isonomia-mesh/isonomia/cli/login"
+	"github.com/isonomia-mesh/isonomia/internal/testkit"
 	"github.com/isonomia-mesh/isonomia/node/api"
 )
 
@@ -14,9 +15,7 @@ func TestRightsToAlerts(t *testing.T) {
 	n, ctx := startNode(t, "n1", nil), t.Context()
 	must := func(_ any, err error) {
 		t.Helper()
-		if err != nil {
-			t.Fatal(err)
-		}
+		testkit.Check(t, err)
 	}
 	denied := func(_ any, err error) {
 		t.Helper()

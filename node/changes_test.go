@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"github.com/isonomia-mesh/isonomia/cli/login"
+	"github.com/isonomia-mesh/isonomia/internal/testkit"
 	"github.com/isonomia-mesh/isonomia/node/api"
 )
 
@@ -63,16 +64,12 @@ func TestChanges_Long(t *testing.T) {
 	until("a heartbeat, which needs silence", func(ev api.ChangeEvent) bool { return !ev.Changed })
 
 	ill := filepath.Join(n2.cfg.Dir, "state/default/notes/ill")
-	if err := os.WriteFile(ill, nil, 0o600); err != nil {
-		t.Fatal(err)
-	}
+	testkit.Check(t, os.WriteFile(ill, nil, 0o600))
 	until("a failing check on another node", func(ev api.ChangeEvent) bool {
 		all, _ := n1.Overview(t.Context(), false)
 		return ev.Changed && slices.ContainsFunc(all.Problems, func(p api.Problem) bool { return p.Service == "notes" })
 	})
-	if err := os.Remove(ill); err != nil {
-		t.Fatal(err)
-	}
+	testkit.Check(t, os.Remove(ill))
 	wantOtherSystemsHidden(t, n1)
 
 	until = listen(t, n2.Client)
@@ -92,13 +89,9 @@ func wantOtherSystemsHidden(t *testing.T, n *testNode) {
 		t.Fatal(err)
 	}
 	invited, err := n.Invite(ctx, api.Invitation{Name: "ann", Role: "reader", Systems: []string{"shop"}})
-	if err != nil {
-		t.Fatal(err)
-	}
+	testkit.Check(t, err)
 	ann, err := login.Enter(ctx, t.TempDir(), "ann", n.mesh.Addr(), invited.Token)
-	if err != nil {
-		t.Fatal(err)
-	}
+	testkit.Check(t, err)
 	defer ann.Close()
 	for c, sees := range map[*api.Client]bool{n.Client: true, ann.Client(): false} {
 		if entries, err := c.Timeline(ctx, "default", ""); err != nil || (len(entries) > 0) != sees {

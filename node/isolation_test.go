@@ -69,9 +69,7 @@ func TestServiceHasOnlyItsOwnFiles(t *testing.T) {
 		}
 	}
 	public := n.dir.join("public") // shows that the service can reach the data directory at all
-	if err := os.WriteFile(public, nil, 0o644); err != nil {
-		t.Fatal(err)
-	}
+	testkit.Check(t, os.WriteFile(public, nil, 0o644))
 
 	script := fmt.Sprintf(`for f in %s %s; do if [ -r $f ] || [ -w $f ]; then echo $f; fi; done; echo $(grep core /proc/self/limits); echo done; exec sleep 1000`,
 		public, strings.Join(private, " "))

@@ -4,7 +4,6 @@ import (
 	"context"
 	"log/slog"
 	"os"
-	"strings"
 	"testing"
 	"time"
 
@@ -77,11 +76,4 @@ func await(t testing.TB, within time.Duration, condition func() string) {
 	testkit.Await(t, within, "the condition", condition)
 }
 
-func contains(t *testing.T, got string, want ...string) {
-	t.Helper()
-	for _, w := range want {
-		if !strings.Contains(got, w) {
-			t.Errorf("%q is not in %q", w, got)
-		}
-	}
-}
+var contains = testkit.Contains

@@ -51,9 +51,7 @@ func checkedClient(t testing.TB, socket string) *api.Client {
 func checkTraffic(t testing.TB, traffic *apicheck.Recorder) (unseen []string) {
 	t.Helper()
 	doc, err := loadOpenAPI()
-	if err != nil {
-		t.Fatal(err)
-	}
+	testkit.Check(t, err)
 	unseen, err = doc.Check(traffic)
 	if err != nil {
 		t.Errorf("%s does not describe this; see server/routes.go, and run go generate ./node/server:\n%.3000v", openAPIFile, err)
@@ -164,9 +162,7 @@ func (n tour) get(paths ...string) {
 
 func (n tour) must(_ any, err error) {
 	n.t.Helper()
-	if err != nil {
-		n.t.Fatal(err)
-	}
+	testkit.Check(n.t, err)
 }
 
 // field returns a string of an answer.

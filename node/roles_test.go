@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/isonomia-mesh/isonomia/cli/login"
+	"github.com/isonomia-mesh/isonomia/internal/testkit"
 	"github.com/isonomia-mesh/isonomia/mesh"
 	"github.com/isonomia-mesh/isonomia/model/state"
 	"github.com/isonomia-mesh/isonomia/node/access"
@@ -40,13 +41,9 @@ func TestSensitiveRoutesKeepTheirRights(t *testing.T) {
 func (n *testNode) logIn(name, role string) *api.Client {
 	n.t.Helper()
 	invited, err := n.Invite(n.t.Context(), api.Invitation{Name: name, Role: role})
-	if err != nil {
-		n.t.Fatal(err)
-	}
+	testkit.Check(n.t, err)
 	entered, err := login.Enter(n.t.Context(), n.t.TempDir(), name, n.mesh.Addr(), invited.Token)
-	if err != nil {
-		n.t.Fatal(err)
-	}
+	testkit.Check(n.t, err)
 	n.t.Cleanup(entered.Close)
 	return entered.Client()
 }
@@ -84,9 +81,7 @@ func TestAdminOverseesUsers(t *testing.T) {
 		t.Errorf("an admin revokes another user's API token: %v", err)
 	}
 
-	if err := admin.RevokePerson(ctx, "ann"); err != nil {
-		t.Fatal(err)
-	}
+	testkit.Check(t, admin.RevokePerson(ctx, "ann"))
 	for name, computer := range map[string]*api.Client{"laptop": laptop, "desktop": desktop} {
 		if _, err := computer.Members(ctx); api.CodeOf(err) != api.CodeDenied {
 			t.Errorf("the %s of a revoked user: %v", name, err)

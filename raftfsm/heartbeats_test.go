@@ -5,6 +5,7 @@ import (
 
 	"github.com/hashicorp/raft"
 
+	"github.com/isonomia-mesh/isonomia/internal/testkit"
 	"github.com/isonomia-mesh/isonomia/model/state"
 	"github.com/isonomia-mesh/isonomia/raftfsm/codec"
 )
@@ -15,9 +16,7 @@ func sendHeartbeat(t *testing.T, from, to *member, term uint64) raft.AppendEntri
 	header := raft.RPCHeader{ProtocolVersion: raft.ProtocolVersionMax, ID: []byte(from.id), Addr: []byte(from.id)}
 	heartbeat := raft.AppendEntriesRequest{RPCHeader: header, Term: term}
 	var answer raft.AppendEntriesResponse
-	if err := from.trans.NetworkTransport.AppendEntries(raft.ServerID(to.id), raft.ServerAddress(to.id), &heartbeat, &answer); err != nil {
-		t.Fatal(err)
-	}
+	testkit.Check(t, from.trans.NetworkTransport.AppendEntries(raft.ServerID(to.id), raft.ServerAddress(to.id), &heartbeat, &answer))
 	return answer
 }
 
@@ -27,9 +26,7 @@ func TestDeposedLeaderWritesNothingInTheNewTerm(t *testing.T) {
 	t.Parallel()
 	c := grown(t, 3, nil)
 	entry, err := codec.EncodeCommands([]state.Command{set("key", "late")})
-	if err != nil {
-		t.Fatal(err)
-	}
+	testkit.Check(t, err)
 	for round := range 5 {
 		old := c.leader()
 		c.propose(old, set("key", "before"))

@@ -6,6 +6,8 @@ import (
 	"testing"
 
 	"github.com/hashicorp/raft"
+
+	"github.com/isonomia-mesh/isonomia/internal/testkit"
 )
 
 // tornVotes fails the second write of the second vote.
@@ -35,15 +37,11 @@ func (s *tornVotes) SetUint64(key []byte, value uint64) error {
 func TestTornVoteElectsNobody(t *testing.T) {
 	store, config := raft.NewInmemStore(), raft.DefaultConfig()
 	config.LocalID, config.LogOutput = "voter", io.Discard
-	if err := store.StoreLog(&raft.Log{Index: 1, Term: 1, Type: raft.LogNoop}); err != nil {
-		t.Fatal(err)
-	}
+	testkit.Check(t, store.StoreLog(&raft.Log{Index: 1, Term: 1, Type: raft.LogNoop}))
 	address, wire := raft.NewInmemTransport("")
 	wire.Connect(address, wire)
 	r, err := raft.NewRaft(config, &raft.MockFSM{}, store, &voteStore{StableStore: &tornVotes{StableStore: store}}, raft.NewInmemSnapshotStore(), wire)
-	if err != nil {
-		t.Fatal(err)
-	}
+	testkit.Check(t, err)
 	defer func() { _ = r.Shutdown().Error() }()
 	for _, vote := range []struct {
 		why, candidate string

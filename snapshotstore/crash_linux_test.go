@@ -214,12 +214,7 @@ func afterKill(t *testing.T, dir, tree string) {
 
 func TestFullDiskOfState(t *testing.T) {
 	t.Parallel()
-	mnt := t.TempDir()
-	testkit.NeedNamespaces(t)
-	if err := unix.Mount("none", mnt, "tmpfs", 0, "size=6m,nr_inodes=300"); err != nil {
-		t.Fatal(err)
-	}
-	t.Cleanup(func() { _ = unix.Unmount(mnt, unix.MNT_DETACH) })
+	mnt := testkit.MountTmpfs(t, t.TempDir(), "size=6m,nr_inodes=300")
 	big := files(t, map[string]string{"a": noise(1, 5<<20), "b": noise(2, 5<<20)})
 	small := files(t, map[string]string{"a": noise(3, 3<<20), "b": "x"})
 	s := openStore(t, filepath.Join(mnt, "store"), stateOptions(Options{Grace: -1, packTarget: 1 << 20}))
@@ -256,12 +251,7 @@ func TestFullDiskAtEveryWriteOfRestore(t *testing.T) {
 	old, fresh := putState(t, s, before, StateOptions{}), putState(t, s, after, StateOptions{})
 	for _, start := range []string{"nothing", "old", "warm"} {
 		for _, limit := range []string{"size=%d", "nr_inodes=%d"} {
-			mnt := t.TempDir()
-			testkit.NeedNamespaces(t)
-			if err := unix.Mount("none", mnt, "tmpfs", 0, "size=1m,nr_inodes=300"); err != nil {
-				t.Fatal(err)
-			}
-			t.Cleanup(func() { _ = unix.Unmount(mnt, unix.MNT_DETACH) })
+			mnt := testkit.MountTmpfs(t, t.TempDir(), "size=1m,nr_inodes=300")
 			dest := filepath.Join(mnt, "out")
 			if start == "old" {
 				restore(t, s, old.Root, dest, RestoreOptions{})
@@ -325,12 +315,7 @@ func fills(t *testing.T, s *Store, root ID, dest, limit, want string) {
 
 func TestFullDisk(t *testing.T) {
 	t.Parallel()
-	mnt := t.TempDir()
-	testkit.NeedNamespaces(t)
-	if err := unix.Mount("none", mnt, "tmpfs", 0, "size=6m,nr_inodes=300"); err != nil {
-		t.Fatal(err)
-	}
-	t.Cleanup(func() { _ = unix.Unmount(mnt, unix.MNT_DETACH) })
+	mnt := testkit.MountTmpfs(t, t.TempDir(), "size=6m,nr_inodes=300")
 	big := files(t, map[string]string{"a": noise(1, 5<<20), "b": noise(2, 5<<20)})
 	small := files(t, map[string]string{"a": noise(3, 3<<20), "b": "x"})
 	s := openStore(t, filepath.Join(mnt, "store"), Options{Grace: -1, packTarget: 1 << 20})

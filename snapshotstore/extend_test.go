@@ -11,9 +11,7 @@ import (
 
 func TestExtend(t *testing.T) {
 	s, err := Open(t.TempDir(), Options{})
-	if err != nil {
-		t.Fatal(err)
-	}
+	check(t, err)
 	defer func() { _ = s.Close() }()
 	file := func(name, text string, then error) func(io.Writer) error {
 		return func(w io.Writer) error {

@@ -17,6 +17,7 @@ import (
 	"testing/iotest"
 
 	"github.com/isonomia-mesh/isonomia/internal/paged"
+	"github.com/isonomia-mesh/isonomia/internal/testkit"
 	"github.com/isonomia-mesh/isonomia/snapshotstore/tree"
 )
 
@@ -63,12 +64,7 @@ func files(t testing.TB, content map[string]string) string {
 	return dir
 }
 
-func check(t testing.TB, err error) {
-	t.Helper()
-	if err != nil {
-		t.Fatal(err)
-	}
-}
+var check = testkit.Check
 
 // noise is n bytes that do not compress.
 func noise(seed uint64, n int) string {

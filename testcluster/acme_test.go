@@ -28,11 +28,7 @@ func useACME(t *testing.T, c *Cluster, hosts ...string) *acmetest.CA {
 		ca.SetHost(host, addresses...)
 	}
 	root := filepath.Join(t.TempDir(), "root.pem")
-	if err := os.WriteFile(root, []byte(ca.DirectoryRoot), 0o600); err != nil {
-		t.Fatal(err)
-	}
-	if err := c.Node(0).CLI(t.Context(), "certificates", "settings", "--directory", ca.Directory, "--ca-file", root, "--resolver", ca.Resolver).Failure(); err != nil {
-		t.Fatal(err)
-	}
+	succeeded(t, os.WriteFile(root, []byte(ca.DirectoryRoot), 0o600))
+	succeeded(t, c.Node(0).CLI(t.Context(), "certificates", "settings", "--directory", ca.Directory, "--ca-file", root, "--resolver", ca.Resolver).Failure())
 	return ca
 }

@@ -34,9 +34,7 @@ type inbox struct {
 
 func newInbox(t *testing.T, c *Cluster) *inbox {
 	l, err := c.network.listen(0)
-	if err != nil {
-		t.Fatal(err)
-	}
+	succeeded(t, err)
 	in := &inbox{t: t, address: l.Addr().String(), status: map[string]int{}, got: map[string][]api.Notification{}}
 	server := &http.Server{Handler: in}
 	go server.Serve(l)

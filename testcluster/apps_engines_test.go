@@ -37,12 +37,7 @@ const (
 
 var imageTags = []string{"1", "2", "3", "4"}
 
-func succeeded(t testing.TB, errs ...error) {
-	t.Helper()
-	if err := errors.Join(errs...); err != nil {
-		t.Fatal(err)
-	}
-}
+var succeeded = testkit.Check
 
 func runHere(t testing.TB, program string, args ...string) {
 	t.Helper()

@@ -21,9 +21,7 @@ import (
 func startBucket(t *testing.T, c *Cluster, s remotetest.Server) *remotetest.Proxy {
 	t.Helper()
 	l, err := c.network.listen(0)
-	if err != nil {
-		t.Fatal(err)
-	}
+	succeeded(t, err)
 	bucket := remotetest.NewProxy(t, s)
 	server := &http.Server{Handler: bucket, ReadHeaderTimeout: time.Minute}
 	go func() { _ = server.Serve(l) }() // until Close
@@ -79,9 +77,7 @@ func writeNotes(t *testing.T, n *Node) string {
 	data := make([]byte, 1<<19)
 	_, _ = rand.Read(data)
 	copy(data, "canary-of-the-data")
-	if err := os.WriteFile(filepath.Join(n.DataDir(), "state/default/notes/text"), data, 0o644); err != nil {
-		t.Fatal(err)
-	}
+	succeeded(t, os.WriteFile(filepath.Join(n.DataDir(), "state/default/notes/text"), data, 0o644))
 	return string(data)
 }
 
@@ -107,9 +103,7 @@ func contentsBelow(t *testing.T, dir string) map[string]string {
 		}
 		return err
 	})
-	if err != nil {
-		t.Fatal(err)
-	}
+	succeeded(t, err)
 	return files
 }
 

@@ -116,9 +116,7 @@ func TestCertificateSurvives_Long(t *testing.T) {
 		m.PowerOff()
 	}
 	for _, each := range c.Nodes() {
-		if err := os.RemoveAll(filepath.Join(each.DataDir(), "raft")); err != nil {
-			t.Fatal(err)
-		}
+		succeeded(t, os.RemoveAll(filepath.Join(each.DataDir(), "raft")))
 		each.switchOnUnready(t)
 	}
 	Await(t, "HTTPS after a boot without a quorum", smokeTimeout, func() error { _, err := shownSerial(t.Context(), ca, managers[0]); return err })
@@ -130,9 +128,7 @@ func TestCertificateSurvives_Long(t *testing.T) {
 	n.PowerOff()
 	deployed(t, cli(t, managers[0], "remove", n.Name, "--yes"))
 	n.Wipe()
-	if err := n.machine.switchOn(n.Name); err != nil {
-		t.Fatal(err)
-	}
+	succeeded(t, n.machine.switchOn(n.Name))
 	n.Name = "w1"
 	startWorker(t, n, managers[0])
 	unchanged("on a worker, after the managers' key was replaced")

@@ -21,13 +21,9 @@ func TestGoClient_Long(t *testing.T) {
 	deploy := func() (api.DeployReply, error) {
 		m := Model{Services: []Service{{Name: "web", Pin: []string{via.Name}, Package: "1", Modes: []string{"ready-after=1s"}}}}
 		loaded, err := goclient.Load(t.Context(), m.Write(t), goclient.LoadOptions{})
-		if err != nil {
-			t.Fatal(err)
-		}
+		succeeded(t, err)
 		change, err := program.Upload(t.Context(), loaded, goclient.UploadOptions{})
-		if err != nil {
-			t.Fatal(err)
-		}
+		succeeded(t, err)
 		return program.Apply(t.Context(), change)
 	}
 	var last api.Status

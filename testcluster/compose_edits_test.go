@@ -21,9 +21,7 @@ func TestComposeEditsReachTheService_Long(t *testing.T) {
 		p.write("conf/local.db", text)
 	}
 	sees := func(want string) { p.prints("web", "cat /data/seen /conf/local.db", want+" first") }
-	if err := os.Mkdir(filepath.Join(p.dir, "conf"), 0o755); err != nil {
-		t.Fatal(err)
-	}
+	succeeded(t, os.Mkdir(filepath.Join(p.dir, "conf"), 0o755))
 	edit("first\n")
 	if out, err := exec.CommandContext(t.Context(), "sh", "-ec", `cd "$0"; git init; git add conf/app.conf`, p.dir).CombinedOutput(); err != nil {
 		t.Fatal(err, string(out))

@@ -81,9 +81,7 @@ distribution {
 func echoThrough(t *testing.T, from, to *Node, lines int) (finish func()) {
 	t.Helper()
 	conn, err := from.DialContext(t.Context(), "tcp", to.Address().String()+":7007")
-	if err != nil {
-		t.Fatal(err)
-	}
+	succeeded(t, err)
 	t.Cleanup(func() { conn.Close() })
 	line := func(i int) string { return fmt.Sprintf("%099d\n", i) }
 	var text strings.Builder

@@ -117,13 +117,9 @@ func BenchmarkDashboard(b *testing.B) {
 		}
 		model.WriteString("}\n")
 	}
-	if err := c.Node(0).Deploy(Model{Extra: model.String()}).Failure(); err != nil {
-		b.Fatal(err)
-	}
+	succeeded(b, c.Node(0).Deploy(Model{Extra: model.String()}).Failure())
 	var times map[string]float64
-	if err := json.Unmarshal(page.run(c.Node(1), "test/benchmark.js"), &times); err != nil {
-		b.Fatal(err)
-	}
+	succeeded(b, json.Unmarshal(page.run(c.Node(1), "test/benchmark.js"), &times))
 	for unit, value := range times {
 		b.ReportMetric(value, unit)
 	}
@@ -188,9 +184,7 @@ func (b *browser) obey(n *Node, w http.ResponseWriter, r *http.Request) {
 func (b *browser) serve(n *Node) string {
 	b.t.Helper()
 	ui, err := n.Spawn(nil, binDir+"/isonomia", "ui", "--node", dataDir+"/api.sock")
-	if err != nil {
-		b.t.Fatal(err)
-	}
+	succeeded(b.t, err)
 	b.t.Cleanup(ui.Stop)
 	var url []string
 	Await(b.t, "the dashboard's URL", smokeTimeout, func() error {
@@ -206,9 +200,7 @@ func (b *browser) serve(n *Node) string {
 func forwardInto(t testing.TB, node func() *Node, address string) string {
 	t.Helper()
 	l, err := net.Listen("tcp", "127.0.0.1:0")
-	if err != nil {
-		t.Fatal(err)
-	}
+	succeeded(t, err)
 	t.Cleanup(func() { _ = l.Close() })
 	go func() {
 		for conn, err := l.Accept(); err == nil; conn, err = l.Accept() {

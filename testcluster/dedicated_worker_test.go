@@ -71,9 +71,7 @@ ingress "%s.test" {
 			things = append(things, "TLS key")
 		}
 		var snapshots []api.Snapshot
-		if err := manager.Query(t.Context(), &snapshots, "snapshots", "--system", system); err != nil {
-			t.Fatal(err)
-		}
+		succeeded(t, manager.Query(t.Context(), &snapshots, "snapshots", "--system", system))
 		if slices.ContainsFunc(snapshots, func(s api.Snapshot) bool { return slices.Contains(s.Holders, worker.Name) }) {
 			things = append(things, "snapshot")
 		}

@@ -62,9 +62,7 @@ func TestDoctor_Long(t *testing.T) {
 	})
 	t.Run("login", func(t *testing.T) {
 		var invited struct{ Token string }
-		if err := n1.Query(t.Context(), &invited, "people", "invite", "ann"); err != nil {
-			t.Fatal(err)
-		}
+		succeeded(t, n1.Query(t.Context(), &invited, "people", "invite", "ann"))
 		deployed(t, n2.Exec(t.Context(), "/usr/bin/env", "XDG_CONFIG_HOME=/run/ann", "ISONOMIA_TOKEN="+invited.Token, binDir+"/isonomia", "login", "ann@"+n1.Bind()))
 		awaitFindings(t, n2, doctorCommand+"--node /run/ann/isonomia", "ok login", "ok peer_mtu n1")
 		deployed(t, cli(t, n1, "people", "revoke", "ann"))
@@ -107,9 +105,7 @@ func wantCleanBundle(t *testing.T, c *Cluster) {
 	newInbox(t, c).add(n, "ops", "webhook", 404)
 	says(t, cli(t, n, "alerts", "test"), ExitFailed, "404")
 	token, err := n.CreateToken()
-	if err != nil {
-		t.Fatal(err)
-	}
+	succeeded(t, err)
 	secrets := []string{"canary", inboxSecret, token}
 	for _, file := range []string{dir + "/key", n.DataDir() + "/node.key", n.DataDir() + "/cluster.json"} {
 		text, _ := os.ReadFile(file)

@@ -124,9 +124,7 @@ func TestDrillsSurviveKillsAndDamage_Long(t *testing.T) {
 		}
 		return err
 	})
-	if err != nil {
-		t.Fatal(err)
-	}
+	succeeded(t, err)
 	drilled(t, n, api.DrillFailed, "damaged", "notes")
 	says(t, cli(t, n, "status", "--json"), 0, "drill_failed")
 	deploy(`drill = "1s"`)
@@ -260,9 +258,7 @@ func TestDrillOfAnImageOnAWorker_Long(t *testing.T) {
 	n.Start()
 	for _, worker := range c.Nodes()[1:] {
 		token, err := n.CreateToken("--role", "worker")
-		if err != nil {
-			t.Fatal(err)
-		}
+		succeeded(t, err)
 		worker.Start(WithJoin("--join", n.Bind()), WithEnv("ISONOMIA_TOKEN="+token))
 	}
 	c.AwaitMembers(3)

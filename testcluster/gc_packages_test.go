@@ -5,7 +5,6 @@ package testcluster
 import (
 	"bytes"
 	"crypto/rand"
-	"errors"
 	"fmt"
 	"os"
 	"os/exec"
@@ -32,9 +31,7 @@ distribution { pin = { site = ["n2"] } }
 	newVersion := func(command ...string) []byte {
 		blob := make([]byte, size)
 		rand.Read(blob)
-		if err := errors.Join(os.MkdirAll(dir+"/site", 0o755), os.WriteFile(dir+"/site/blob", blob, 0o644), os.WriteFile(dir+"/services.hcl", []byte(model), 0o644)); err != nil {
-			t.Fatal(err)
-		}
+		succeeded(t, os.MkdirAll(dir+"/site", 0o755), os.WriteFile(dir+"/site/blob", blob, 0o644), os.WriteFile(dir+"/services.hcl", []byte(model), 0o644))
 		deployed(t, cli(t, n2, append(command, dir)...))
 		return blob
 	}
@@ -60,9 +57,7 @@ distribution { pin = { site = ["n2"] } }
 			t.Errorf("want %q: %t, in\n%s", text, want, said)
 		}
 	}
-	if err := uploader.EndUpload(t.Context()); err != nil {
-		t.Fatal(err)
-	}
+	succeeded(t, uploader.EndUpload(t.Context()))
 	gc, named := collect(t, n1), map[api.PackageKind]int64{}
 	for _, node := range gc.Packages {
 		for _, p := range node.Unused {

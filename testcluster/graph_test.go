@@ -55,8 +55,6 @@ func TestGraphAndDocument_Long(t *testing.T) {
 		t.Errorf("the picture lacks the node or the service:\n%s", svg)
 	}
 	file := filepath.Join(t.TempDir(), "catalog.html")
-	if err := os.WriteFile(file, []byte(output("document")), 0o644); err != nil {
-		t.Fatal(err)
-	}
+	succeeded(t, os.WriteFile(file, []byte(output("document")), 0o644))
 	b.run(n, "test/catalog.js", "CATALOG="+file, "MARKUP="+dashboardMarkup)
 }

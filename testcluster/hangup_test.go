@@ -31,9 +31,7 @@ func TestCommandsOutliveTheirTerminal_Long(t *testing.T) {
 		{"leave n2", "On n2", "events", "n2 has left"},
 	} {
 		task, err := n.Spawn([]string{"ISONOMIA_NODE=" + filepath.Join(dataDir, "api.sock")}, filepath.Join(binDir, "isonomia"), strings.Fields(tc.command+" --yes")...)
-		if err != nil {
-			t.Fatal(err)
-		}
+		succeeded(t, err)
 		awaitText(tc.begun, task.Output)
 		task.Stop()
 		awaitText(tc.finished, func() string { return cli(t, n, tc.query, "--json").Stdout })

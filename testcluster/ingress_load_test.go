@@ -238,9 +238,7 @@ func TestIngressLosesNoRequest(t *testing.T) {
 	client := http.Client{Transport: siteTransport(n, ca.Roots, false)}
 	defer client.CloseIdleConnections()
 	response, err := client.Get("https://" + loadHost + "/state")
-	if err != nil {
-		t.Fatal(err)
-	}
+	succeeded(t, err)
 	defer response.Body.Close()
 	stored, _ := io.ReadAll(response.Body)
 	if got, want := strings.Count(string(stored), "order"), l.done["POST /state"]; got != want {
@@ -276,9 +274,7 @@ func TestNobodyNoticesInTheShop(t *testing.T) {
 	// Beside other clusters, or under the race detector, two cores do not reach the rate of requests.
 	c := Start(t, 3, WithAgent(must(t, agentOnce)))
 	ca, n, dir := useACME(t, c, loadHost), c.Node(0), t.TempDir()
-	if err := os.CopyFS(dir, os.DirFS("../examples/shop")); err != nil {
-		t.Fatal(err)
-	}
+	succeeded(t, os.CopyFS(dir, os.DirFS("../examples/shop")))
 	deploy := func(name string) Result { return n.DeployDir(dir, "--var", "host="+loadHost, "--var", "name="+name) }
 	deployed(t, deploy("Tea"))
 

@@ -34,9 +34,7 @@ func TestKeysAfterARemoval_Long(t *testing.T) {
 	deployed(t, cli(t, n, "snapshot", "web"))
 
 	kept := filepath.Join(t.TempDir(), "kept")
-	if err := os.Rename(filepath.Join(first.DataDir(), "recovery.key"), kept); err != nil {
-		t.Fatal(err)
-	}
+	succeeded(t, os.Rename(filepath.Join(first.DataDir(), "recovery.key"), kept))
 	deployed(t, cli(t, n, "recovery-key", "--confirm", kept))
 	awaitKeyProblem("")
 

@@ -26,9 +26,7 @@ func TestLaptop_Long(t *testing.T) {
 		Await(t, "an invitation", smokeTimeout, func() error {
 			return first.Query(t.Context(), &invited, append([]string{"people", "invite", name}, rights...)...)
 		})
-		if err := laptop.WriteEtc(name, invited.Token); err != nil {
-			t.Fatal(err)
-		}
+		succeeded(t, laptop.WriteEtc(name, invited.Token))
 		return sh(fmt.Sprintf("isonomia login %s@%s --token-file %s/%[1]s %[4]s", name, first.Bind(), etcDir, flags))
 	}
 	deployed(t, logIn("ann", "", "--role", "admin"))
@@ -45,9 +43,7 @@ func TestLaptop_Long(t *testing.T) {
 	says(t, sh("isonomia abort --context prod"), ExitFailed, "isonomia --context prod rollback")
 	c.Shape(first, c.Node(2), Path{RoundTrip: 200 * time.Millisecond}) // lines are written between the tail and the stream
 	logs, err := laptop.Spawn(nil, "/bin/sh", "-c", prelude+"exec isonomia logs -f --tail -1 counter")
-	if err != nil {
-		t.Fatal(err)
-	}
+	succeeded(t, err)
 	defer logs.Stop()
 	awaitCounting(t, logs)
 

@@ -44,9 +44,7 @@ type layeredApp struct {
 
 func (a *layeredApp) check(err error) {
 	a.t.Helper()
-	if err != nil {
-		a.t.Fatal(err)
-	}
+	succeeded(a.t, err)
 }
 
 func (a *layeredApp) layer(files map[string][]byte) v1.Layer {

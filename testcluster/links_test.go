@@ -23,9 +23,7 @@ import (
 func tap(t *testing.T, at, other *Node, during func()) (packets [][]byte) {
 	t.Helper()
 	h, err := at.machine.running()
-	if err != nil {
-		t.Fatal(err)
-	}
+	succeeded(t, err)
 	var fd int
 	if err := inside(h.pid, []space{spaceNet}, func() (err error) {
 		all := binary.NativeEndian.Uint16([]byte{0, syscall.ETH_P_ALL})
@@ -101,9 +99,7 @@ func proxyMB(b *testing.B, n *Node) float64 {
 		b.Fatal("no proxy: ", err, err2)
 	}
 	statm, err := os.ReadFile(fmt.Sprintf("/proc/%d/root/proc/%d/statm", h.pid, w.Processes[i].PID))
-	if err != nil {
-		b.Fatal(err)
-	}
+	succeeded(b, err)
 	pages, _ := strconv.Atoi(strings.Fields(string(statm))[1])
 	return float64(pages*os.Getpagesize()) / 1e6
 }
@@ -114,16 +110,12 @@ func BenchmarkIdleConnections(b *testing.B) {
 	const aim = 10_000
 	c := Start(b, 2)
 	near := c.Node(0)
-	if err := near.Deploy(Model{Services: []Service{{Name: "web", Port: "shared", Pin: []string{c.Node(1).Name}}}}).Failure(); err != nil {
-		b.Fatal(err)
-	}
+	succeeded(b, near.Deploy(Model{Services: []Service{{Name: "web", Port: "shared", Pin: []string{c.Node(1).Name}}}}).Failure())
 	line := append(make([]byte, 20_000), '\n')
 	open := func(count int) {
 		for range count {
 			conn, err := near.DialContext(b.Context(), "tcp", net.JoinHostPort(near.Address().String(), "3000"))
-			if err != nil {
-				b.Fatal(err)
-			}
+			succeeded(b, err)
 			b.Cleanup(func() { conn.Close() })
 			fmt.Fprintf(conn, "GET /stay HTTP/1.1\r\nHost: web\r\n\r\n%s", line)
 			if _, err := io.CopyN(io.Discard, conn, int64(len(line))); err != nil {

@@ -87,9 +87,7 @@ func sleeperOnAll(b *testing.B) string {
 `
 	dir := filepath.Join(b.TempDir(), "model")
 	files := fstest.MapFS{"model.hcl": {Data: []byte(model)}, "all/bin/all": {Data: []byte("#!/bin/sh\nexec sleep 1000000\n"), Mode: 0o755}}
-	if err := os.CopyFS(dir, files); err != nil {
-		b.Fatal(err)
-	}
+	succeeded(b, os.CopyFS(dir, files))
 	return dir
 }
 
@@ -116,9 +114,7 @@ func joinInTens(b *testing.B, c *Cluster) {
 	for _, n := range c.Nodes()[1:] {
 		joins.Go(func() error { return n.startAgent() })
 	}
-	if err := joins.Wait(); err != nil {
-		b.Fatal(err)
-	}
+	succeeded(b, joins.Wait())
 	Await(b, "all nodes alive", ReadyTimeout, func() error {
 		members, err := c.Node(0).Members()
 		if err != nil {
@@ -132,9 +128,7 @@ func joinInTens(b *testing.B, c *Cluster) {
 func idleFollower(b *testing.B, c *Cluster, watch time.Duration) (percent, kB float64) {
 	b.Helper()
 	members, err := c.Node(0).Members()
-	if err != nil {
-		b.Fatal(err)
-	}
+	succeeded(b, err)
 	before := map[*Node]spending{}
 	for _, m := range members {
 		if n := c.NodeNamed(m.Name); m.Role == "follower" {
@@ -161,9 +155,7 @@ type spending struct {
 func spentBy(b *testing.B, n *Node) spending {
 	b.Helper()
 	w, err := n.World()
-	if err != nil {
-		b.Fatal(err)
-	}
+	succeeded(b, err)
 	s := spending{at: time.Now()}
 	for _, p := range w.Processes {
 		if p.isAgent() || p.isKeeper() {
@@ -187,15 +179,11 @@ func upheavals(b *testing.B, c *Cluster) (elections, deaths int) {
 	b.Helper()
 	for _, n := range c.Nodes() {
 		log, err := os.ReadFile(n.LogFile())
-		if err != nil {
-			b.Fatal(err)
-		}
+		succeeded(b, err)
 		elections += strings.Count(string(log), "entering leader state")
 	}
 	for e, err := range c.Node(0).API().Events(b.Context(), api.EventQuery{Tail: -1}) {
-		if err != nil {
-			b.Fatal(err)
-		}
+		succeeded(b, err)
 		if e.Kind == "down" {
 			deaths++
 		}

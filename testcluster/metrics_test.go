@@ -95,9 +95,7 @@ func TestPrometheus_Long(t *testing.T) {
 func monitoringFile(t *testing.T, name string) string {
 	t.Helper()
 	b, err := os.ReadFile(filepath.Join(monitoringExample, name))
-	if err != nil {
-		t.Fatal(err)
-	}
+	succeeded(t, err)
 	return string(b)
 }
 
@@ -115,14 +113,10 @@ func (m *monitored) startPrometheus(t *testing.T, program string) {
 		"token":          m.output(t, "api-token", "create", "prometheus", "--role", "metrics"),
 		"ca.pem":         m.output(t, "ca", "--workers"),
 	} {
-		if err := errors.Join(os.MkdirAll(m.n1.DataDir()+"/prometheus", 0o700), os.WriteFile(m.n1.DataDir()+"/prometheus/"+name, []byte(text), 0o600)); err != nil {
-			t.Fatal(err)
-		}
+		succeeded(t, os.MkdirAll(m.n1.DataDir()+"/prometheus", 0o700), os.WriteFile(m.n1.DataDir()+"/prometheus/"+name, []byte(text), 0o600))
 	}
 	task, err := m.n1.Spawn(nil, program, "--config.file="+dataDir+"/prometheus/prometheus.yml", "--storage.tsdb.path=/tmp/tsdb", "--web.listen-address=127.0.0.1:9090")
-	if err != nil {
-		t.Fatal(err)
-	}
+	succeeded(t, err)
 	t.Cleanup(func() {
 		if task.Stop(); t.Failed() {
 			t.Log(task.Output())

@@ -109,16 +109,12 @@ func TestGivenAwayStaysDown_Long(t *testing.T) {
 	awaitTerms(t, former, 2)
 	file := journal.File(filepath.Join(former.DataDir(), "journal.state"))
 	old, err := file.Read()
-	if err != nil {
-		t.Fatal(err)
-	}
+	succeeded(t, err)
 	deployed(t, voter.Deploy(on(voter)))
 	s := c.AwaitSettled(smokeTimeout, 2)
 	c.Partition([]*Node{former}, []*Node{voter})
 	former.PowerOff()
-	if err := file.Write(old); err != nil {
-		t.Fatal(err)
-	}
+	succeeded(t, file.Write(old))
 	former.switchOnUnready(t)
 	awaitServes(t, former, s, "stays")
 	if w, err := former.World(); err != nil || len(w.Service("db")) > 0 {

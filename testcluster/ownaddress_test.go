@@ -17,9 +17,7 @@ const defaultBind = "0.0.0.0:7878"
 func configureNetwork(t *testing.T, n *Node, script string) {
 	t.Helper()
 	sh, err := exec.LookPath("sh")
-	if err != nil {
-		t.Fatal(err)
-	}
+	succeeded(t, err)
 	deployed(t, n.Exec(t.Context(), sh, "-ec", script))
 }
 
@@ -62,9 +60,7 @@ func TestIPv6BehindNAT_Long(t *testing.T) {
 	configureNetwork(t, n1, "nft 'table ip6 nat { chain out { type nat hook output priority -100; ip6 daddr "+public+" dnat to "+private+"; }; }'")
 	n1.Start()
 	token, err := n1.CreateToken()
-	if err != nil {
-		t.Fatal(err)
-	}
+	succeeded(t, err)
 	n2.Start(WithJoin("--join", "["+first+"]:7878"), WithEnv("ISONOMIA_TOKEN="+token), WithArgs("--advertise", "["+public+"]:7878"))
 	unobserved := map[string]string{"JOURNAL": ""}
 	dependent := map[string]string{"JOURNAL": "", "DEPS": "db@1=${dep.db.address.http}"}

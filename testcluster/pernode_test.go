@@ -18,9 +18,7 @@ func (v *visited) awaitAnswersFrom(processes int) {
 		seen := map[string]int{}
 		for range 40 {
 			resp, err := v.from.HTTP(smokeTimeout).Get(url)
-			if err != nil {
-				v.t.Fatal(err)
-			}
+			succeeded(v.t, err)
 			who, err := bufio.NewReader(resp.Body).ReadString('\n')
 			if resp.Body.Close(); err != nil {
 				v.t.Fatal(err)

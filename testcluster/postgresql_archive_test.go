@@ -30,9 +30,7 @@ func timeBefore(t *testing.T, n *Node, statement string) string {
 	if err == nil {
 		err = cli(t, n, "exec", "postgres", "--", "psql", "-Xc", statement, "db").Failure()
 	}
-	if err != nil {
-		t.Fatal(err)
-	}
+	succeeded(t, err)
 	return at
 }
 
@@ -237,9 +235,7 @@ func TestArchiveOnAWorker_Long(t *testing.T) {
 	n := c.Node(0)
 	n.Start()
 	token, err := n.CreateToken("--role", "worker")
-	if err != nil {
-		t.Fatal(err)
-	}
+	succeeded(t, err)
 	c.Node(1).Start(WithJoin("--join", n.Bind()), WithEnv("ISONOMIA_TOKEN="+token))
 	c.AwaitMembers(2)
 	model := carriedModel(t, carrierService("")+carriedClient+`distribution { pin = { postgres = ["n2"] } }`)

@@ -203,9 +203,7 @@ func TestPostgreSQLMajorUpgrade_Long(t *testing.T) {
 	n := c.Node(0)
 	major := func() string {
 		got, err := clientSQL(t, n, "SELECT current_setting('server_version_num')::int / 10000")
-		if err != nil {
-			t.Fatal(err)
-		}
+		succeeded(t, err)
 		return got
 	}
 	deployed(t, n.DeployDir(carriedModel(t, carrierService("replicas = 1")+rest)))

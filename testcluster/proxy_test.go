@@ -47,9 +47,7 @@ func listenOn(t *testing.T, n *Node, address string) (l net.Listener) {
 	if err == nil {
 		err = inside(h.pid, []space{spaceNet}, func() (err error) { l, err = net.Listen("tcp4", address); return err })
 	}
-	if err != nil {
-		t.Fatal(err)
-	}
+	succeeded(t, err)
 	return l
 }
 

@@ -31,9 +31,7 @@ func TestReturnToNewKeys(t *testing.T) {
 			c.AwaitSettled(smokeTimeout, 1)
 			awaitJournals(t, c)
 			old, err := storedKeysOf(at)
-			if err != nil {
-				t.Fatal(err)
-			}
+			succeeded(t, err)
 			late.PowerOff()
 			removed.PowerOff()
 			Await(t, "a recovery", smokeTimeout, func() error { return cli(t, at, "recover", "--yes").Failure() })

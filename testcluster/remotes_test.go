@@ -19,9 +19,7 @@ import (
 func forwardToLoopback(t *testing.T, c *Cluster, port int, server func() string) string {
 	t.Helper()
 	l, err := c.network.listen(port)
-	if err != nil {
-		t.Fatal(err)
-	}
+	succeeded(t, err)
 	t.Cleanup(func() { l.Close() })
 	go func() {
 		for near, err := l.Accept(); err == nil; near, err = l.Accept() {
@@ -64,9 +62,7 @@ func TestRecoverFromServers_Long(t *testing.T) {
 
 	connect()
 	deployed(t, c.Node(0).DeployDir(writeModel(t, map[string]string{"services.hcl": ledgerOffsiteModel}, nil), "--system", "books"))
-	if err := os.WriteFile(entries(), data, 0o644); err != nil {
-		t.Fatal(err)
-	}
+	succeeded(t, os.WriteFile(entries(), data, 0o644))
 	deployed(t, run("recovery-key", key))
 	wrong := []string{"AWS_ACCESS_KEY_ID=" + s3.Login.AccessKey, "AWS_SECRET_ACCESS_KEY=wrong"}
 	says(t, cliWithEnv(t, c.Node(0), wrong, "backup", "remote", "add", "bucket", bucket.String()), ExitFailed, "wrong login")

@@ -28,14 +28,10 @@ func BenchmarkSamples(b *testing.B) {
 	}
 	n := New(b, 1, WithoutInvariants()).Node(0)
 	n.Start(WithEnv(testkit.SharedMachine + "="))
-	if err := n.Deploy(m).Failure(); err != nil {
-		b.Fatal(err)
-	}
+	succeeded(b, n.Deploy(m).Failure())
 	get := func(via http.RoundTripper, address string) {
 		response, err := (&http.Client{Transport: via}).Get(address)
-		if err != nil {
-			b.Fatal(err)
-		}
+		succeeded(b, err)
 		io.Copy(io.Discard, response.Body)
 		response.Body.Close()
 	}

@@ -23,16 +23,12 @@ func TestModelsAndSecretsAsSaved(t *testing.T) {
 		}}
 	}
 	want, err := n.API().Plan(ctx, request(func(text string) []byte { return []byte(text) }))
-	if err != nil {
-		t.Fatal(err)
-	}
+	succeeded(t, err)
 	savedAs := func(form string) api.PlanRequest {
 		return request(func(text string) []byte { return testkit.AsSaved(text)[form] })
 	}
 	reply, err := n.API().Deploy(ctx, api.DeployRequest{PlanRequest: savedAs("UTF-16"), Proposal: "p", Base: want.Base, Digest: want.Digest})
-	if err != nil {
-		t.Fatal(err)
-	}
+	succeeded(t, err)
 	c.AwaitSettled(smokeTimeout, reply.Generation)
 	for form := range testkit.AsSaved("") {
 		if got, err := n.API().Plan(ctx, savedAs(form)); err != nil || !got.Empty {

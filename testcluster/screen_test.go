@@ -56,9 +56,7 @@ func TestScreenTellsTheTruth_Long(t *testing.T) {
 		t.Errorf("a plan that keeps the protection repeats it:\n%s", r.Stdout)
 	}
 	shows("plan --system shop "+Model{Services: []Service{{Name: "web", Modes: []string{"print=1"}}}}.Write(t), "dies: web is down")
-	if err := os.WriteFile(filepath.Join(c.Node(1).DataDir(), "state", "shop", "web", "cache"), nil, 0o600); err != nil {
-		t.Fatal(err)
-	}
+	succeeded(t, os.WriteFile(filepath.Join(c.Node(1).DataDir(), "state", "shop", "web", "cache"), nil, 0o600))
 	shows(plan, "Interrupted: web (it has files")
 
 	c.Node(2).PowerOff()

@@ -37,9 +37,7 @@ func TestSharedPortBehavesLikeTCP_Long(t *testing.T) {
 	address := net.JoinHostPort(via.Address().String(), "3000")
 	dial := func() net.Conn {
 		conn, err := via.DialContext(t.Context(), "tcp", address)
-		if err != nil {
-			t.Fatal(err)
-		}
+		succeeded(t, err)
 		t.Cleanup(func() { conn.Close() })
 		return conn
 	}
@@ -96,9 +94,7 @@ func TestPackageOverASlowLine_Long(t *testing.T) {
 	rand.Read(ballast)
 	dir := m.Write(t)
 	packages, _ := filepath.Glob(filepath.Join(dir, "package*"))
-	if err := os.WriteFile(filepath.Join(packages[0], "ballast"), ballast, 0o644); err != nil {
-		t.Fatal(err)
-	}
+	succeeded(t, os.WriteFile(filepath.Join(packages[0], "ballast"), ballast, 0o644))
 	r := leader.DeployDir(dir)
 	deployed(t, r)
 	if !strings.Contains(r.Stdout+r.Stderr, "copying a package to ") {

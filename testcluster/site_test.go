@@ -42,9 +42,7 @@ func replaceSite(t *testing.T, old *Cluster, nodes int) *Cluster {
 	for i, n := range c.Nodes() {
 		n.Name = fmt.Sprint("m", i+1)
 	}
-	if err := os.Rename(siteRemoteDir(old), siteRemoteDir(c)); err != nil {
-		t.Fatal(err)
-	}
+	succeeded(t, os.Rename(siteRemoteDir(old), siteRemoteDir(c)))
 	c.Start()
 	c.AwaitMembers(nodes)
 	return c
@@ -119,9 +117,7 @@ func TestRecoverSite_Long(t *testing.T) {
 	deployed(t, cli(t, n, "backup", "run"))
 	late := make([]byte, 1<<20)
 	_, _ = rand.Read(late)
-	if err := os.WriteFile(file("prod/notes/late"), late, 0o644); err != nil {
-		t.Fatal(err)
-	}
+	succeeded(t, os.WriteFile(file("prod/notes/late"), late, 0o644))
 	deployed(t, cli(t, n, "backup", "run"))
 	recoverSite := func(more ...string) Result {
 		return cli(t, n, append([]string{"recover", "--from", siteRemote, "--recovery-key-file", key}, more...)...)
@@ -140,9 +136,7 @@ func TestRecoverSite_Long(t *testing.T) {
 	says(t, recoverSite("--dry-run"), 0, "n1=m1", "m1 (stopped)", "untried", "read-only, so this cluster does not write backups to them yet: vault", "muted: ops")
 	says(t, cli(t, n, "recovery-key", "--confirm", key), ExitUsage, "not this cluster's")
 	pack := slices.MaxFunc(slices.Collect(maps.Keys(written)), func(a, b string) int { return cmp.Compare(len(written[a]), len(written[b])) })
-	if err := os.Remove(pack); err != nil {
-		t.Fatal(err)
-	}
+	succeeded(t, os.Remove(pack))
 	first := recoverSite("--yes")
 	deployed(t, first)
 	says(t, first, 0, "left out: snapshot 2 of notes", "Recovered 1 system")
@@ -155,9 +149,7 @@ func TestRecoverSite_Long(t *testing.T) {
 	deployed(t, cli(t, n, "recovery-key", "--confirm", key))
 	says(t, cli(t, n, "backup", "run"), ExitFailed, "read-only")
 	says(t, cli(t, n, "alerts", "receiver", "list", "--json"), 0, `"muted": true`)
-	if err := os.WriteFile(pack, written[pack], 0o600); err != nil {
-		t.Fatal(err)
-	}
+	succeeded(t, os.WriteFile(pack, written[pack], 0o600))
 	deployed(t, cli(t, n, "restore", "notes", "--system", "prod", "--from-backup", "latest", "--yes"))
 	holds(file("prod/notes/late"), string(late))
 	if !maps.EqualFunc(written, siteRemoteFiles(t, c), bytes.Equal) {
@@ -265,15 +257,11 @@ func TestRecoverShop_Long(t *testing.T) {
 func killDuringRecovery(t *testing.T, n *Node, keyFile, fetching string) {
 	t.Helper()
 	key, err := os.ReadFile(keyFile)
-	if err != nil {
-		t.Fatal(err)
-	}
+	succeeded(t, err)
 	ctx, cancel := context.WithTimeout(t.Context(), smokeTimeout)
 	defer cancel()
 	for ev, err := range n.API().RecoverSite(ctx, api.SiteRecoveryRequest{BackupSource: api.BackupSource{URL: siteRemote, RecoveryKey: string(key)}}) {
-		if err != nil {
-			t.Fatal(err)
-		}
+		succeeded(t, err)
 		if strings.Contains(ev.Fetching, fetching) {
 			n.KillAgent()
 			n.Start()

@@ -65,9 +65,7 @@ func newSSHLab(t *testing.T, machines int) *sshLab {
 
 func (l *sshLab) check(err error) {
 	l.t.Helper()
-	if err != nil {
-		l.t.Fatal(err)
-	}
+	succeeded(l.t, err)
 }
 
 func (l *sshLab) boot(number int) {

@@ -91,15 +91,11 @@ func (s steeredSite) giveAddressesTo(holder *Node) {
 func (s steeredSite) startKeepalived(master *Node) (tasks []*Task) {
 	others := slices.DeleteFunc(slices.Clone(s.c.Nodes()), func(n *Node) bool { return n == master })
 	for rank, n := range append([]*Node{master}, others...) {
-		if err := n.WriteEtc("keepalived.conf", fmt.Sprintf(vrrpSettings, 250-100*rank)); err != nil {
-			s.t.Fatal(err)
-		}
+		succeeded(s.t, n.WriteEtc("keepalived.conf", fmt.Sprintf(vrrpSettings, 250-100*rank)))
 		pid := fmt.Sprint("/tmp/keepalived-", master.Name)
 		task, err := n.Spawn(nil, "/usr/bin/unshare", "--pid", "--fork", "--kill-child", keepalived, "--dont-fork", "--log-console", "--vrrp",
 			"--use-file", filepath.Join(etcDir, "keepalived.conf"), "--pid", pid, "--vrrp_pid", pid+"-vrrp")
-		if err != nil {
-			s.t.Fatal(err)
-		}
+		succeeded(s.t, err)
 		tasks = append(tasks, task)
 		Await(s.t, "keepalived on "+n.Name, time.Minute, func() error {
 			if !strings.Contains(task.Output(), "Entering BACKUP STATE") {

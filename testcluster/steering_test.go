@@ -119,9 +119,7 @@ func (s steeredSite) useKnot(ttl time.Duration, records ...string) (*dnstest.Kno
 
 func (s steeredSite) setKey(through *Node, key string) {
 	file := filepath.Join(s.t.TempDir(), "key")
-	if err := os.WriteFile(file, []byte(key), 0o600); err != nil {
-		s.t.Fatal(err)
-	}
+	succeeded(s.t, os.WriteFile(file, []byte(key), 0o600))
 	s.must(through.CLI(s.t.Context(), "secret", "set", "tsig", "--file", file))
 }
 
@@ -199,9 +197,7 @@ func TestFloatingAddresses_Long(t *testing.T) {
 	floating := fmt.Sprintf("tls = \"off\"\nfloating_addresses = [%q, %q]\n", floating4, floating6)
 	s := steeredSite{t: t, c: c, runsOn: []string{home.Name}, ingress: floating + `nodes = ["n1"]`}
 	onRouter := func(command string) {
-		if err := c.network.sw.batch(command + "\n"); err != nil {
-			t.Fatal(err)
-		}
+		succeeded(t, c.network.sw.batch(command+"\n"))
 	}
 	withIPv6 := func(n *Node) {
 		s.must(n.Exec(t.Context(), "/bin/ip", "address", "add", fmt.Sprintf("fd20::%d/64", n.index+1), "dev", "eth0", "nodad"))

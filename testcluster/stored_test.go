@@ -148,9 +148,7 @@ func (s stored) url() string {
 func (s stored) write(word string) {
 	s.t.Helper()
 	r, err := s.c.Node(0).HTTP(smokeTimeout).Post(s.url(), "text/plain", strings.NewReader(word))
-	if err != nil {
-		s.t.Fatal(err)
-	}
+	succeeded(s.t, err)
 	defer r.Body.Close()
 	if said, _ := io.ReadAll(r.Body); r.StatusCode != http.StatusOK {
 		s.t.Fatalf("write %q: %s%s", word, said, cli(s.t, s.c.Node(0), "logs", "app").Stdout)
@@ -191,9 +189,7 @@ func records(t *testing.T, n *Node) (lines []string) {
 			Service, Name, ID, Why string
 			Number, Generation     int
 		}
-		if err := n.Query(t.Context(), &rows, command...); err != nil {
-			t.Fatal(err)
-		}
+		succeeded(t, n.Query(t.Context(), &rows, command...))
 		for _, row := range rows {
 			lines = append(lines, fmt.Sprintf("%s %+v", command[0], row))
 		}

@@ -34,9 +34,7 @@ func TestSupervision_Long(t *testing.T) {
 	Require(t)
 	t.Parallel()
 	shell, err := os.ReadFile("/bin/sh")
-	if err != nil {
-		t.Fatal(err)
-	}
+	succeeded(t, err)
 	a := newLayeredApp(t, map[string][]byte{"/bin/sh": shell})
 	a.pushChecked(":well", `[ "$COLOUR" = blue ]`)
 	a.pushChecked(":broken", "exit 1")

@@ -17,9 +17,7 @@ import (
 
 func clusterOn(t testing.TB, n *Node) (shown api.Cluster) {
 	t.Helper()
-	if err := n.Query(t.Context(), &shown, "cluster", "show"); err != nil {
-		t.Fatal(err)
-	}
+	succeeded(t, n.Query(t.Context(), &shown, "cluster", "show"))
 	return shown
 }
 
@@ -67,9 +65,7 @@ func TestAcrossContinents(t *testing.T) {
 	// The log entry of this model needs longer than the timeout of one request.
 	dir := t.TempDir()
 	model := "service \"files\" {\n  type = \"fileset\"\n}\n" + strings.Repeat("# ballast\n", 12_000)
-	if err := os.WriteFile(filepath.Join(dir, "model.hcl"), []byte(model), 0o600); err != nil {
-		t.Fatal(err)
-	}
+	succeeded(t, os.WriteFile(filepath.Join(dir, "model.hcl"), []byte(model), 0o600))
 	deployed(t, leader.DeployDir(dir))
 	cli(t, other, "token", "create")
 	if timing := clusterOn(t, other).Timing; timing.RoundTrip < far.RoundTrip-far.Jitter || timing.HeartbeatTimeout < 2*far.RoundTrip {

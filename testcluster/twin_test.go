@@ -215,9 +215,7 @@ func (w *twins) startLoop(p *twinPair) {
 
 func (w *twins) hostOf(p *twinPair) *host {
 	h, err := p.host.machine.running()
-	if err != nil {
-		w.t.Fatal(err)
-	}
+	succeeded(w.t, err)
 	return h
 }
 
@@ -238,9 +236,7 @@ func (w *twins) powered() []*twinPair {
 // boot switches a machine on. Agent and twins start together; PowerOn would wait for the agent.
 func (w *twins) boot(n *Node) {
 	w.c.observer.Fault(n.Name, "power on")
-	if err := n.machine.switchOn(n.Name); err != nil {
-		w.t.Fatal(err)
-	}
+	succeeded(w.t, n.machine.switchOn(n.Name))
 	n.Launch()
 	for _, p := range w.pairs {
 		if p.host == n {

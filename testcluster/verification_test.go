@@ -64,9 +64,7 @@ func TestVerificationOfADatabase_Long(t *testing.T) {
 	}
 	psql := func(statements, then string) {
 		t.Helper()
-		if err := (&mover{c: c}).ask(n, "server", `psql -h /tmp/server -p $PORT -U postgres -d books -v ON_ERROR_STOP=1 -Xqc "`+statements+`"`+then); err != nil {
-			t.Fatal(err)
-		}
+		succeeded(t, (&mover{c: c}).ask(n, "server", `psql -h /tmp/server -p $PORT -U postgres -d books -v ON_ERROR_STOP=1 -Xqc "`+statements+`"`+then))
 	}
 	// Only a restore builds the index again, and calls the changed function.
 	snapshotWithKey := func(body string) {

@@ -55,9 +55,7 @@ func TestShapedPaths(t *testing.T) {
 
 	l := listenPacket(t, b)
 	conn, err := a.DialContext(t.Context(), "udp", fmt.Sprintf("%s:%d", b.Address(), l.LocalAddr().(*net.UDPAddr).Port))
-	if err != nil {
-		t.Fatal(err)
-	}
+	succeeded(t, err)
 	defer conn.Close()
 	const fits = 1280 - 28 // less the headers of IP and UDP
 	firstOfTwo := func() int {

@@ -4,15 +4,15 @@ import (
 	"net"
 	"testing"
 	"time"
+
+	"github.com/isonomia-mesh/isonomia/internal/testkit"
 )
 
 func TestAnsweredWithin(t *testing.T) {
 	t.Parallel()
 	check := func(err error) {
 		t.Helper()
-		if err != nil {
-			t.Fatal(err)
-		}
+		testkit.Check(t, err)
 	}
 	l, err := net.Listen("tcp", "127.0.0.1:0")
 	check(err)

@@ -6,6 +6,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/isonomia-mesh/isonomia/internal/testkit"
 	"github.com/isonomia-mesh/isonomia/model/state"
 )
 
@@ -35,9 +36,7 @@ func TestEachProtocolGoesToItsOwnService(t *testing.T) {
 	b.expect("tcp")
 
 	c, err := net.Dial("udp", net.JoinHostPort(b.host, "8000"))
-	if err != nil {
-		t.Fatal(err)
-	}
+	testkit.Check(t, err)
 	defer c.Close()
 	b.await("the service with UDP answers", func() string {
 		_, _ = fmt.Fprint(c, "x")

@@ -8,6 +8,8 @@ import (
 	"strings"
 	"testing"
 	"time"
+
+	"github.com/isonomia-mesh/isonomia/internal/testkit"
 )
 
 func (b *bench) startSpread(ids string, env ...string) (targets []Target) {
@@ -66,9 +68,7 @@ func TestSpreadDatagrams(t *testing.T) {
 	answered := false
 	b.awaitShares("a b", func() string {
 		c, err := net.Dial("udp", net.JoinHostPort(b.host, "8000"))
-		if err != nil {
-			t.Fatal(err)
-		}
+		testkit.Check(t, err)
 		defer c.Close()
 		_ = c.SetDeadline(time.Now().Add(10 * time.Second))
 		fmt.Fprint(c, "who")

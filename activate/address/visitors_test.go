@@ -1,10 +1,10 @@
 package address
 
 import (
-	"net"
 	"net/netip"
 	"testing"
 
+	"github.com/isonomia-mesh/isonomia/internal/testkit"
 	"github.com/isonomia-mesh/isonomia/model/state"
 )
 
@@ -20,17 +20,8 @@ func TestIPv6VisitorsAreNoNeighbours(t *testing.T) {
 
 func TestTheProxyIsLocalUnderAnyAddress(t *testing.T) {
 	t.Parallel()
-	l, err := net.Listen("tcp", "127.0.0.1:0")
-	if err != nil {
-		t.Fatal(err)
-	}
-	defer l.Close()
-	c, err := net.Dial("tcp", l.Addr().String())
-	if err != nil {
-		t.Fatal(err)
-	}
-	defer c.Close()
-	if v := (visit{netip.MustParseAddr("192.0.2.2"), state.Endpoint{Address: netip.MustParseAddr("192.0.2.1")}, c.(stream)}); !v.isLocal() {
+	c, _ := testkit.TCPPair(t)
+	if v := (visit{netip.MustParseAddr("192.0.2.2"), state.Endpoint{Address: netip.MustParseAddr("192.0.2.1")}, c}); !v.isLocal() {
 		t.Error("a connection over the loopback device counts as a stranger's")
 	}
 }

@@ -1,11 +1,12 @@
 package confine
 
 import (
-	"errors"
 	"os"
 	"path/filepath"
 	"strings"
 	"testing"
+
+	"github.com/isonomia-mesh/isonomia/internal/testkit"
 )
 
 // fakeGroup is the files of a cgroup v2 that findHome reads.
@@ -25,9 +26,7 @@ func (g fakeGroup) write(t *testing.T, dir string) {
 		files["cgroup.events"] = ""
 	}
 	for name, text := range files {
-		if err := errors.Join(os.MkdirAll(dir, 0o755), os.WriteFile(filepath.Join(dir, name), []byte(text), 0o644)); err != nil {
-			t.Fatal(err)
-		}
+		testkit.Check(t, os.MkdirAll(dir, 0o755), os.WriteFile(filepath.Join(dir, name), []byte(text), 0o644))
 	}
 }
 

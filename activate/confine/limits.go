@@ -201,10 +201,10 @@ func Held() []string {
 	names := []string{}
 	own, _ := Of("self")
 	has := findHome(own).controllers
-	for _, r := range []struct{ controller, name string }{{"cpu", "cores"}, {"memory", "memory"}, {"pids", "tasks"}} {
-		old, err := cgroup.Locate("self", r.controller)
-		if err == nil && unix.Access(old, unix.W_OK) == nil || slices.Contains(has, r.controller) {
-			names = append(names, r.name)
+	for _, r := range cgroup.Limits {
+		old, err := cgroup.Locate("self", r.Controller)
+		if err == nil && unix.Access(old, unix.W_OK) == nil || slices.Contains(has, r.Controller) {
+			names = append(names, r.Name)
 		}
 	}
 	return names

@@ -19,9 +19,7 @@ func TestStoreLeavesTheMachineAlone(t *testing.T) {
 	testkit.NeedNamespaces(t)
 	with := func(name string) string {
 		dir := t.TempDir()
-		if err := os.WriteFile(filepath.Join(dir, name), nil, 0o644); err != nil {
-			t.Fatal(err)
-		}
+		testkit.Check(t, os.WriteFile(filepath.Join(dir, name), nil, 0o644))
 		return dir
 	}
 	closures, own := []string{with("a"), with("b")}, with("own")

@@ -31,7 +31,7 @@ import (
 	"github.com/isonomia-mesh/isonomia/internal/linux/cgroup"
 )
 
-const prefix = "isonomia."
+const prefix = cgroup.KeeperPrefix
 
 // controllers are those that hold limits, in either version.
 var controllers = []string{"memory", "pids", "cpu"}
@@ -262,7 +262,7 @@ func beside(root string) []string {
 	if root == "" {
 		return nil
 	}
-	roots, _ := filepath.Glob(filepath.Join(filepath.Dir(root), prefix+strings.Repeat("[0-9a-f]", 16)))
+	roots, _ := filepath.Glob(filepath.Join(filepath.Dir(root), cgroup.KeeperGlob))
 	return roots
 }
 

@@ -8,6 +8,7 @@ import (
 	"testing"
 
 	"github.com/isonomia-mesh/isonomia/activate"
+	"github.com/isonomia-mesh/isonomia/internal/testkit"
 )
 
 // TestRestoreIsJudgedByContent restores two snapshots in turn with modules that name and fill them in different ways.
@@ -32,18 +33,14 @@ func TestRestoreIsJudgedByContent(t *testing.T) {
 				"ln -s", "echo "+tc.header+` > "$snapshots/$hash/header"; ln -s`,
 				"last=", `echo 1 > "$notesDir/revision"; last=`).Replace(notes)
 			m, ctx := New(t.TempDir()), t.Context()
-			if err := errors.Join(os.WriteFile(filepath.Join(in.Package, "libexec/dysnomia/notes"), []byte(script), 0o755), m.Create(ctx, in)); err != nil {
-				t.Fatal(err)
-			}
+			testkit.Check(t, os.WriteFile(filepath.Join(in.Package, "libexec/dysnomia/notes"), []byte(script), 0o755), m.Create(ctx, in))
 			snapshots := map[string]activate.Payload{}
 			for day, number := range map[string]string{"monday": "5", "friday": "9"} {
 				err := errors.Join(os.WriteFile(file, []byte(day), 0o644), os.WriteFile(filepath.Join(filepath.Dir(file), "revision"), []byte(number), 0o644))
 				if err == nil {
 					snapshots[day], err = m.Dump(ctx, in, t.TempDir(), true)
 				}
-				if err != nil {
-					t.Fatal(err)
-				}
+				testkit.Check(t, err)
 			}
 			for _, day := range []string{"monday", "friday", "friday"} {
 				if err := m.Load(ctx, in, snapshots[day]); err != nil {

@@ -38,9 +38,7 @@ func TestDependentUsesWhatWasLoaded(t *testing.T) {
 			for _, dir := range []string{payload, uploads} {
 				err = errors.Join(err, os.Chown(dir, tc.owner, tc.owner), os.Chmod(dir, 0o770))
 			}
-			if err := errors.Join(err, m.Load(t.Context(), in, activate.Payload{Dir: payload}), m.Start(t.Context(), in)); err != nil {
-				t.Fatal(err)
-			}
+			testkit.Check(t, err, m.Load(t.Context(), in, activate.Payload{Dir: payload}), m.Start(t.Context(), in))
 			// The payload lacks the state directory app/data.
 			cmd := exec.Command("sh", "-ec", "printf b >> uploads/one; printf c > uploads/two; printf d > app/data/new; cat uploads/* app/data/new")
 			cmd.Dir = target(in)

@@ -9,14 +9,13 @@ import (
 	"time"
 
 	"github.com/isonomia-mesh/isonomia/activate/keeper/logs"
+	"github.com/isonomia-mesh/isonomia/internal/testkit"
 )
 
 // allow does what an agent does that starts with this allowance.
 func (b *bench) allow(a logs.Allowance) {
 	b.Helper()
-	if err := SetAllowance(b.dir, a); err != nil {
-		b.Fatal(err)
-	}
+	testkit.Check(b, SetAllowance(b.dir, a))
 	b.ensure().Close()
 }
 

@@ -4,6 +4,8 @@ import (
 	"errors"
 	"testing"
 	"time"
+
+	"github.com/isonomia-mesh/isonomia/internal/testkit"
 )
 
 const politeScript = `trap 'exit 7' TERM; echo $$ > "$0"; while :; do sleep 0.1; done`
@@ -27,9 +29,7 @@ func (b *bench) extend(all Extensions) {
 // lapse ends the lease as if that had been a while ago, and the keeper had not run since.
 func (b *bench) lapse(ago time.Duration) {
 	b.Helper()
-	if err := b.CutLease(b.Context(), short(-ago)); err != nil {
-		b.Fatal(err)
-	}
+	testkit.Check(b, b.CutLease(b.Context(), short(-ago)))
 }
 
 func TestExtensionsOutlastTheLease(t *testing.T) {
@@ -67,9 +67,7 @@ func TestFrozenAfterAPause(t *testing.T) {
 			b.Errorf("taken over: %+v", e)
 		}
 		b.renew(short(time.Minute))
-		if err := b.Stop(b.Context(), "kept", time.Minute); err != nil {
-			b.Fatal(err)
-		}
+		testkit.Check(b, b.Stop(b.Context(), "kept", time.Minute))
 		if e := b.exited("kept").Exit; e.Code != 7 || e.Unleased {
 			b.Errorf("not taken over: %+v", e)
 		}

@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/isonomia-mesh/isonomia/internal/mirror/syncer/syncertest"
+	"github.com/isonomia-mesh/isonomia/internal/testkit"
 )
 
 func TestWatchdogWaitsForHeldWrites(t *testing.T) {
@@ -21,9 +22,7 @@ func TestWatchdogWaitsForHeldWrites(t *testing.T) {
 	b.start(dog)
 	disk.Hold(true)
 	c, err := net.Dial("unixgram", dog.Notify)
-	if err != nil {
-		t.Fatal(err)
-	}
+	testkit.Check(t, err)
 	defer c.Close()
 	c.Write([]byte("WATCHDOG=1"))
 	hangsWithin := func(limit time.Duration) bool {
@@ -41,9 +40,7 @@ func TestWatchdogWaitsForHeldWrites(t *testing.T) {
 
 func TestSignalDoesNotWaitForAFork(t *testing.T) {
 	running := exec.CommandContext(t.Context(), "sleep", "60")
-	if err := running.Start(); err != nil {
-		t.Fatal(err)
-	}
+	testkit.Check(t, running.Start())
 	c := &children{live: map[int]chan syscall.WaitStatus{}, ownMask: true}
 	c.adopt(running.Process.Pid)
 	c.forkStill(&forkJob{view: func() (func(), error) {

@@ -3,6 +3,8 @@ package keeper
 import (
 	"fmt"
 	"testing"
+
+	"github.com/isonomia-mesh/isonomia/internal/testkit"
 )
 
 // TestListSeesWhatWasDone holds a client's list against what it did last.
@@ -15,13 +17,9 @@ func TestListSeesWhatWasDone(t *testing.T) {
 			if list, err := b.ListBelow(b.Context(), "a"); err != nil || len(list) != 1 || list[0].ID != id || list[0].State != Running {
 				b.Fatalf("after start %d: %+v, %v", i, list, err)
 			}
-			if err := b.Stop(b.Context(), id, 0); err != nil {
-				b.Fatal(err)
-			}
+			testkit.Check(b, b.Stop(b.Context(), id, 0))
 			b.exited(id)
-			if err := b.Forget(b.Context(), id); err != nil {
-				b.Fatal(err)
-			}
+			testkit.Check(b, b.Forget(b.Context(), id))
 			if list, err := b.List(b.Context()); err != nil || len(list) != 1 || list[0].ID != "other" {
 				b.Fatalf("after forget %d: %+v, %v", i, list, err)
 			}

@@ -15,12 +15,7 @@ import (
 func TestALogLeavesTheReserveToTheServices(t *testing.T) {
 	t.Parallel()
 	const size = 32 << 20
-	dir := t.TempDir()
-	testkit.NeedNamespaces(t)
-	if err := unix.Mount("none", dir, "tmpfs", 0, "size=32m"); err != nil {
-		t.Fatal(err)
-	}
-	t.Cleanup(func() { _ = unix.Unmount(dir, unix.MNT_DETACH) })
+	dir := testkit.MountTmpfs(t, t.TempDir(), "size=32m")
 	l := newLogFile(logs.Path(dir, "a"))
 	defer l.close()
 	batch := bytes.Repeat(logs.Append(nil, time.Now(), 'o', false, bytes.Repeat([]byte("x"), 1000)), 64)

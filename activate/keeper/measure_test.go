@@ -6,13 +6,13 @@ import (
 	"strings"
 	"testing"
 	"time"
+
+	"github.com/isonomia-mesh/isonomia/internal/testkit"
 )
 
 func (b *bench) measured(id string) (Measurement, bool) {
 	all, _, err := b.Measure(b.Context())
-	if err != nil {
-		b.Fatal(err)
-	}
+	testkit.Check(b, err)
 	if i := slices.IndexFunc(all, func(m Measurement) bool { return m.ID == id }); i >= 0 {
 		return all[i], true
 	}

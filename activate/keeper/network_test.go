@@ -28,9 +28,7 @@ func TestLargeTableSurvivesSuccession(t *testing.T) {
 		table.Redirects = append(table.Redirects, routing.Redirect{From: netip.AddrPortFrom(netip.MustParseAddr(host), port+1), Route: 1,
 			Direct: netip.MustParseAddrPort(host + ":20001"), Systems: routing.Systems{"shop"}})
 	}
-	if err := errors.Join(b.SetNetwork(t.Context(), table, 0, 0), b.Replace(t.Context(), b.newProgram("next"))); err != nil {
-		t.Fatal(err)
-	}
+	testkit.Check(t, b.SetNetwork(t.Context(), table, 0, 0), b.Replace(t.Context(), b.newProgram("next")))
 	tries := 0
 	connects := func(system string) bool {
 		tries++

@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"github.com/isonomia-mesh/isonomia/internal/net/handoff"
+	"github.com/isonomia-mesh/isonomia/internal/testkit"
 )
 
 // standInProxy tells each client its pid. It drains for ever, and fails at once while the file "broken" exists.
@@ -44,9 +45,7 @@ func TestProxyRunsOnDemand(t *testing.T) {
 	b := newBench(t, "keeper")
 	must := func(err error) {
 		t.Helper()
-		if err != nil {
-			t.Fatal(err)
-		}
+		testkit.Check(t, err)
 	}
 	dial := func(address string) net.Conn {
 		c, err := net.Dial("tcp", address)

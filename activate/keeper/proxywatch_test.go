@@ -6,15 +6,15 @@ import (
 	"path/filepath"
 	"testing"
 	"time"
+
+	"github.com/isonomia-mesh/isonomia/internal/testkit"
 )
 
 func TestOnlyASilentProxyHangs(t *testing.T) {
 	t.Parallel()
 	dir := t.TempDir()
 	l, err := net.Listen("unix", filepath.Join(dir, "silent"))
-	if err != nil {
-		t.Fatal(err)
-	}
+	testkit.Check(t, err)
 	defer l.Close()
 	for control, limit := range map[string]time.Duration{"silent": time.Minute, "missing": 50 * time.Millisecond} {
 		ctx, cancel := context.WithTimeout(t.Context(), limit)

@@ -12,6 +12,7 @@ import (
 
 	"golang.org/x/sys/unix"
 
+	"github.com/isonomia-mesh/isonomia/internal/testkit"
 	"github.com/isonomia-mesh/isonomia/model/state"
 )
 
@@ -79,9 +80,7 @@ func TestWhoSpeaksForAService(t *testing.T) {
 func TestNotifyNamesTheSenderAndClosesDescriptors(t *testing.T) {
 	dir := t.TempDir()
 	conn, err := listenNotify(filepath.Join(dir, "n"), nil)
-	if err != nil {
-		t.Fatal(err)
-	}
+	testkit.Check(t, err)
 	defer conn.Close()
 	senders := make(chan int, 1)
 	go readNotify(conn, func(_ notice, pid int) { senders <- pid })
@@ -113,9 +112,7 @@ func TestEnvironmentIsWhatWasGiven(t *testing.T) {
 	if got, err := b.Environment(t.Context(), "a"); err != nil || got.Dir != s.Dir || !slices.Contains(got.Variables, "COLOUR=blue") {
 		t.Errorf("%+v, %v", got, err)
 	}
-	if err := b.Stop(t.Context(), "a", time.Minute); err != nil {
-		t.Fatal(err)
-	}
+	testkit.Check(t, b.Stop(t.Context(), "a", time.Minute))
 	if end := b.exited("a").Exit; end.Signal != 37 || !end.Stopped {
 		t.Errorf("its end: %#v", end)
 	}

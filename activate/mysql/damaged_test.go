@@ -2,7 +2,6 @@ package mysql
 
 import (
 	"bytes"
-	"errors"
 	"fmt"
 	"os"
 	"path/filepath"
@@ -17,9 +16,7 @@ func TestDamaged_Long(t *testing.T) {
 	m, in := New(t.TempDir()), d.instance(t, "dam-aged")
 	must := func(all ...error) {
 		t.Helper()
-		if err := errors.Join(all...); err != nil {
-			t.Fatal(err)
-		}
+		succeed(t, all...)
 	}
 	ask := func(statements string) string {
 		t.Helper()

@@ -2,7 +2,6 @@ package mysql
 
 import (
 	"bufio"
-	"errors"
 	"os"
 	"path/filepath"
 	"slices"
@@ -11,6 +10,7 @@ import (
 
 	"github.com/isonomia-mesh/isonomia/activate"
 	"github.com/isonomia-mesh/isonomia/activate/runner"
+	"github.com/isonomia-mesh/isonomia/internal/testkit"
 )
 
 const prodSQL = `CREATE TABLE t (n int); CREATE TABLE log (n int); INSERT INTO t VALUES (1);
@@ -172,9 +172,4 @@ func addSQL(t *testing.T, in activate.Instance, name, text string) {
 	succeed(t, os.MkdirAll(filepath.Dir(path), 0o700), os.WriteFile(path, []byte(text), 0o600))
 }
 
-func succeed(t *testing.T, errs ...error) {
-	t.Helper()
-	if err := errors.Join(errs...); err != nil {
-		t.Fatal(err)
-	}
-}
+var succeed = testkit.Check

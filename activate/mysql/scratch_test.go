@@ -19,16 +19,12 @@ func TestScratch_Long(t *testing.T) {
 	ask := func(statements string) string {
 		t.Helper()
 		lines, err := serverOf(in.Settings).texts(t.Context(), statements)
-		if err != nil {
-			t.Fatal(err)
-		}
+		succeed(t, err)
 		return strings.Join(lines, "\n")
 	}
 	ask(blueprint{adminHost: "%", zones: []string{"Europe/Oslo"}}.setup("admin", password))
 	in.Settings["mysqlUsername"] = "admin"
-	if err := m.Start(t.Context(), in); err != nil {
-		t.Fatal(err)
-	}
+	succeed(t, m.Start(t.Context(), in))
 	wide := ""
 	for i := range 40 {
 		wide += ", " + strings.Repeat("c", i+1) + " BINARY(255)"
@@ -36,9 +32,7 @@ func TestScratch_Long(t *testing.T) {
 	ask("USE tried; CREATE TABLE wide (id INT" + wide + "); CREATE VIEW admins AS SELECT id FROM WIDE; SET time_zone = 'Europe/Oslo'; CREATE EVENT e ON SCHEDULE EVERY 1 YEAR DO DO 1")
 	ask("CREATE DATABASE far; CREATE TABLE far.t (i INT); CREATE VIEW tried.reaching AS SELECT i FROM far.t")
 	p, err := m.Dump(t.Context(), in, t.TempDir(), false)
-	if err != nil {
-		t.Fatal(err)
-	}
+	succeed(t, err)
 	omitted := ""
 	p.Omit = func(what string) { omitted += what }
 	try := func(p activate.Payload) error { return m.TestLoad(t.Context(), in, p, t.TempDir()) }

@@ -57,13 +57,6 @@ func (c *cluster) answer(t *testing.T, in activate.Instance, statements string) 
 	return strings.TrimSpace(out)
 }
 
-func dumped(t *testing.T, m *Module, in activate.Instance) activate.Payload {
-	t.Helper()
-	p, err := m.Dump(t.Context(), in, t.TempDir(), false)
-	succeed(t, err)
-	return p
-}
-
 // application opens a session that lasts until the test ends.
 func application(t *testing.T, in activate.Instance) func(statements string) error {
 	t.Helper()
@@ -83,7 +76,7 @@ func restless(t *testing.T, c *cluster) {
 	m, in := c.withSchema(t, "restless", workplace+`; CREATE TABLE a AS SELECT 1 AS i; CREATE TABLE b AS SELECT 2 AS i; CREATE INDEX ix ON b (i);
 		CREATE TABLE h (i int) PARTITION BY HASH (i); CREATE TABLE h0 PARTITION OF h FOR VALUES WITH (MODULUS 1, REMAINDER 0); INSERT INTO h VALUES (1)`)
 	content := func(t *testing.T) map[string]string {
-		p := dumped(t, m, in)
+		p := dumpOf(t, m, in)
 		for _, file := range []string{beforeFile, rowsFile, afterFile} {
 			b, err := os.ReadFile(filepath.Join(p.Dir, file))
 			succeed(t, err)
@@ -227,16 +220,16 @@ func oddDatabase(t *testing.T, c *cluster) {
 break" AS SELECT 1 AS i; CREATE TABLE h (i int) PARTITION BY HASH (i);
 		CREATE EXTENSION cube; CREATE SEQUENCE its; ALTER EXTENSION cube ADD SEQUENCE its; SELECT nextval('its'); CREATE SEQUENCE s`)
 	c.comesBack(t, m, in)
-	p := dumped(t, m, in)
+	p := dumpOf(t, m, in)
 	if want := "postgresql " + strings.Fields(c.answer(t, in, "SHOW server_version"))[0]; p.Server != want {
 		t.Errorf("the server is %q, not %q", p.Server, want)
 	}
 	c.answer(t, in, "SELECT nextval('s'), lo_from_bytea(0, 'x'); TRUNCATE \"line\nbreak\"")
-	if q := dumped(t, m, in); q.Schema != p.Schema || q.Facts["sequences"] == "" {
+	if q := dumpOf(t, m, in); q.Schema != p.Schema || q.Facts["sequences"] == "" {
 		t.Errorf("after changes of data %+v, before %+v", q, p)
 	}
 	c.answer(t, in, "ALTER TABLE h ADD j int; DROP EXTENSION plpgsql")
-	if dumped(t, m, in).Schema == p.Schema {
+	if dumpOf(t, m, in).Schema == p.Schema {
 		t.Error("a new column is no new schema")
 	}
 }

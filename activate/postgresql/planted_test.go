@@ -1,7 +1,6 @@
 package postgresql
 
 import (
-	"errors"
 	"os"
 	"path/filepath"
 	"strings"
@@ -50,12 +49,7 @@ CREATE FUNCTION clock_timestamp() RETURNS timestamptz LANGUAGE sql AS 'SELECT to
 CREATE FUNCTION cat(name, name) RETURNS text LANGUAGE sql AS 'SELECT public.trap()::text'; CREATE OPERATOR || (LEFTARG = name, RIGHTARG = name, FUNCTION = cat);
 `
 
-func succeed(t *testing.T, all ...error) {
-	t.Helper()
-	if err := errors.Join(all...); err != nil {
-		t.Fatal(err)
-	}
-}
+var succeed = testkit.Check
 
 // used starts a database, and returns sessions of a service and of the administrator.
 func (c *cluster) used(t *testing.T, name string) (m *Module, in activate.Instance, service, admin func(string) error) {

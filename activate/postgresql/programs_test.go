@@ -78,11 +78,11 @@ func newFeatures(t *testing.T, c *cluster) {
 	for major := 15; major <= c.major(t); major++ {
 		c.answer(t, in, features[major])
 	}
-	before := statetest.Tree(t, dumped(t, m, in).Dir)
+	before := statetest.Tree(t, dumpOf(t, m, in).Dir)
 	c.answer(t, in, "ANALYZE u")
-	analyzed := statetest.Tree(t, dumped(t, m, in).Dir)
+	analyzed := statetest.Tree(t, dumpOf(t, m, in).Dir)
 	c.comesBack(t, m, in)
-	for file, restored := range statetest.Tree(t, dumped(t, m, in).Dir) {
+	for file, restored := range statetest.Tree(t, dumpOf(t, m, in).Dir) {
 		if before[file] != analyzed[file] || before[file] != restored {
 			t.Errorf("%s changed with the statistics or the restore", file)
 		}
@@ -101,7 +101,7 @@ func fromOlderServer(t *testing.T, c *cluster) {
 	}
 	from, source := older.withSchema(t, "upgraded", prelude+workplace+values.String()+"; SELECT lo_from_bytea(0, 'x'); GRANT ALL ON t0 TO PUBLIC")
 	m, in := New(t.TempDir()), c.instance(t, "upgraded")
-	succeed(t, m.Load(t.Context(), in, dumped(t, from, source)), m.Start(t.Context(), in))
+	succeed(t, m.Load(t.Context(), in, dumpOf(t, from, source)), m.Start(t.Context(), in))
 	const all = `SELECT 'TABLE ' || oid::regclass FROM pg_class WHERE relkind IN ('r', 'v', 'm') AND oid >= 16384 ORDER BY 1 \gexec`
 	if got, want := c.answer(t, in, all), older.answer(t, source, all); got != want {
 		t.Errorf("the rows are\n%.2000s\nnot\n%.2000s", got, want)

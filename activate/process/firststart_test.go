@@ -16,9 +16,7 @@ func TestOnlyUnfinishedVolumesAreSetAside(t *testing.T) {
 	r, ctx := newRig(t), t.Context()
 	must := func(err error) {
 		t.Helper()
-		if err != nil {
-			t.Fatal(err)
-		}
+		testkit.Check(t, err)
 	}
 	fill := func(dir string) {
 		must(cmp.Or(os.MkdirAll(dir+"/data", 0o755), os.WriteFile(dir+"/data/rows", nil, 0o644)))

@@ -21,9 +21,7 @@ import (
 func withOwnEtc(t *testing.T) bool {
 	const inside = "ISONOMIA_TEST_OWN_ETC"
 	if os.Getenv(inside) != "" {
-		if err := syscall.Mount("tmpfs", "/etc", "tmpfs", 0, "mode=0755"); err != nil {
-			t.Fatal(err)
-		}
+		testkit.Check(t, syscall.Mount("tmpfs", "/etc", "tmpfs", 0, "mode=0755"))
 		return true
 	}
 	testkit.NeedOverlays(t)

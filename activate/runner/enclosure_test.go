@@ -13,6 +13,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/isonomia-mesh/isonomia/activate/confine"
+	"github.com/isonomia-mesh/isonomia/internal/testkit"
 )
 
 func needGroups(t *testing.T) {
@@ -49,16 +50,12 @@ func TestEndCommandsSparesLiveAgents(t *testing.T) {
 	ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
 	defer cancel()
 	group, err := confine.NewCommandGroup(nil)
-	if err != nil {
-		t.Fatal(err)
-	}
+	testkit.Check(t, err)
 	defer group.Close()
 	left := exec.CommandContext(ctx, "sleep", "120")
 	left.SysProcAttr = &syscall.SysProcAttr{}
 	group.Receive(left.SysProcAttr)
-	if err := left.Start(); err != nil {
-		t.Fatal(err)
-	}
+	testkit.Check(t, left.Start())
 	confine.EndCommands()
 	if _, err := os.Stat(group.Dir()); err != nil {
 		t.Errorf("the group of a live agent: %v", err)

@@ -16,13 +16,9 @@ func TestProgramFindsItself(t *testing.T) {
 	t.Parallel()
 	dir, _ := state(t)
 	readlink, err := Find("readlink")
-	if err != nil {
-		t.Fatal(err)
-	}
+	testkit.Check(t, err)
 	link := filepath.Join(dir, "readlink")
-	if err := os.Symlink(readlink, link); err != nil {
-		t.Fatal(err)
-	}
+	testkit.Check(t, os.Symlink(readlink, link))
 	for _, program := range []string{readlink, link} {
 		out, err := Output(t.Context(), Command{Program: program, Args: []string{"/proc/self/exe"}, User: nobody, View: &View{}})
 		if err != nil || out != readlink+"\n" {
@@ -36,9 +32,7 @@ func TestProcHidesTheUsersOtherProcesses(t *testing.T) {
 	state(t)
 	r, w := io.Pipe()
 	wait, err := Start(t.Context(), Command{Program: "sh", Args: []string{"-c", "echo $$; exec sleep 1000"}, User: nobody, Stdout: w})
-	if err != nil {
-		t.Fatal(err)
-	}
+	testkit.Check(t, err)
 	t.Cleanup(func() { _ = wait() })
 	var pid int
 	if _, err := fmt.Fscanln(r, &pid); err != nil {
@@ -58,9 +52,7 @@ func TestIsolatedInBackground(t *testing.T) {
 	t.Parallel()
 	testkit.NeedNamespaces(t)
 	own, err := os.Readlink("/proc/self/ns/net")
-	if err != nil {
-		t.Fatal(err)
-	}
+	testkit.Check(t, err)
 	// A child that outlived the program would keep the output open, which is an error.
 	out, err := Output(InBackground(t.Context()), Command{Program: "sh", Args: []string{"-c", "setsid sleep 1000 & nice; readlink /proc/self/ns/net"}, Isolated: true})
 	if err != nil || !strings.HasPrefix(out, "10\nnet:") || strings.Contains(out, own) {

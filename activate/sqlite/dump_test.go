@@ -39,14 +39,10 @@ func TestEveryFileMoves(t *testing.T) {
 	dump := func() activate.Payload {
 		t.Helper()
 		p, err := m.Dump(t.Context(), in, t.TempDir(), false)
-		if err != nil {
-			t.Fatal(err)
-		}
+		testkit.Check(t, err)
 		return p
 	}
-	if err := m.Start(t.Context(), in); err != nil {
-		t.Fatal(err)
-	}
+	testkit.Check(t, m.Start(t.Context(), in))
 	client(`mkdir $d-blobs; for f in $d-blobs/1 $d-key $d-wal.bak $d-2024-notes diary-journal; do echo $f >$f; done; ln -s $d-key $d-link
 		for f in $d $d-2024 $d-blobs/index; do sqlite3 $f 'PRAGMA journal_mode=WAL; CREATE TABLE t (x); INSERT INTO t VALUES (1)'; done
 		head -c 3000 $d-2024 >$d-half`)
@@ -61,9 +57,7 @@ func TestEveryFileMoves(t *testing.T) {
 	if altered := dump(); rows.Schema != p.Schema || altered.Schema == p.Schema {
 		t.Errorf("schema %q, with more rows %q, altered %q", p.Schema, rows.Schema, altered.Schema)
 	}
-	if err := errors.Join(m.Stop(t.Context(), in), m.Load(t.Context(), in, p), m.Start(t.Context(), in)); err != nil {
-		t.Fatal(err)
-	}
+	testkit.Check(t, m.Stop(t.Context(), in), m.Load(t.Context(), in, p), m.Start(t.Context(), in))
 	got := statetest.Tree(t, live)
 	got[file] = want[file] // its header is new
 	if err := activate.CompareFacts(want, got); err != nil {
@@ -77,9 +71,7 @@ func TestDatabasesOfOneMoment(t *testing.T) {
 	t.Parallel()
 	for _, modes := range [][2]string{{"DELETE", "DELETE"}, {"WAL", "DELETE"}, {"WAL", "WAL"}} {
 		in, m := instance(t, ""), New(t.TempDir())
-		if err := m.Start(t.Context(), in); err != nil {
-			t.Fatal(err)
-		}
+		testkit.Check(t, m.Start(t.Context(), in))
 		other := filepath.Join(statedir.Place(in.StateDir).Live(), "other")
 		attach := "ATTACH " + quoted(other) + " AS o"
 		if _, err := query(t.Context(), in, attach, "PRAGMA main.journal_mode="+modes[0], "PRAGMA o.journal_mode="+modes[1], "CREATE TABLE a (x)", "CREATE TABLE o.b (x)"); err != nil {
@@ -108,9 +100,7 @@ func keepWriting(t *testing.T, in activate.Instance, first string, statements ..
 	cmd := exec.CommandContext(ctx, "/proc/self/exe", "sql", statetest.Outputs(Type, in)["path"], first, "-")
 	stdin, _ := cmd.StdinPipe()
 	out, _ := cmd.StdoutPipe()
-	if err := cmd.Start(); err != nil {
-		t.Fatal(err)
-	}
+	testkit.Check(t, cmd.Start())
 	done := make(chan struct{})
 	go func() {
 		defer close(done)

@@ -15,9 +15,7 @@ func TestPackageSQLStaysInItsDirectory(t *testing.T) {
 		testkit.Missing(t, "only root hides other files from a program")
 	}
 	prod := instance(t, "")
-	if err := New(t.TempDir()).Start(t.Context(), prod); err != nil {
-		t.Fatal(err)
-	}
+	testkit.Check(t, New(t.TempDir()).Start(t.Context(), prod))
 	path := quoted(filepath.Join(prod.StateDir, "live", file))
 	for text, want := range map[string]string{
 		"ATTACH " + path + ` AS prod; DELETE FROM prod."re cords";`: "own directory",

@@ -13,7 +13,6 @@ import (
 	"path/filepath"
 	"runtime"
 	"slices"
-	"strings"
 	"syscall"
 	"testing"
 	"time"
@@ -344,11 +343,7 @@ func Await(t *testing.T, what string, ok func() error) {
 // SmallDisk mounts a file system of so many bytes, which only root can; others skip.
 func SmallDisk(t *testing.T, bytes string) string {
 	t.Helper()
-	testkit.NeedNamespaces(t)
-	dir := t.TempDir()
-	if out, err := exec.Command("mount", "-t", "tmpfs", "-o", "size="+bytes, "tmpfs", dir).CombinedOutput(); err != nil {
-		t.Fatalf("mount: %v: %s", err, strings.TrimSpace(string(out)))
-	}
+	dir := testkit.MountTmpfs(t, t.TempDir(), "size="+bytes)
 	t.Cleanup(func() {
 		// A child that a parallel test has just forked holds this process's open files until its exec.
 		Await(t, "the disk to be unmounted", func() error { return syscall.Unmount(dir, 0) })

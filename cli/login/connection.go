@@ -15,11 +15,11 @@ import (
 	"github.com/isonomia-mesh/isonomia/node/api"
 )
 
-// checkEvery is how often a connected login asks its manager about the cluster. An election takes less.
-const checkEvery = 3 * time.Second
+// managerCheckInterval is how often a login checks that its manager still has a leader. It is longer than a leader election.
+const managerCheckInterval = 3 * time.Second
 
-// manager is a connection to one, with its first answer.
-type manager struct {
+// managerConn is a connection to a manager node, with that manager's first description of the cluster.
+type managerConn struct {
 	visit interface {
 		Dial(context.Context) (net.Conn, error)
 		Close() error
@@ -29,13 +29,13 @@ type manager struct {
 	hasLeader bool
 }
 
-func (m *manager) close() {
+func (m *managerConn) close() {
 	if m != nil {
 		_ = m.visit.Close()
 	}
 }
 
-// AlsoTry adds addresses (HOST[:PORT]) at which managers may be. They must prove themselves like the known ones.
+// AlsoTry adds addresses (HOST[:PORT]) at which to look for managers. Managers found there are authenticated like the known ones.
 func (l *Login) AlsoTry(addresses ...string) {
 	l.connecting.Lock()
 	defer l.connecting.Unlock()
@@ -44,24 +44,24 @@ func (l *Login) AlsoTry(addresses ...string) {
 	}
 }
 
-// dial opens a stream to the present manager, or to another one. Requests stay with one, because it has their uploads.
+// dial opens a stream to the current manager, or to another if that fails. Requests stick to one manager, because it holds their uploads.
 func (l *Login) dial(ctx context.Context) (net.Conn, error) {
 	l.connecting.Lock()
 	defer l.connecting.Unlock()
 	if l.manager != nil {
-		if c, err := l.stream(ctx, l.manager); err == nil || ctx.Err() != nil {
+		if c, err := l.openStream(ctx, l.manager); err == nil || ctx.Err() != nil {
 			return c, err
 		}
 	}
-	m, err := l.find(ctx, l.further)
+	m, err := l.findManager(ctx, l.further)
 	if err != nil {
 		return nil, err
 	}
-	l.use(m)
-	return l.stream(ctx, m)
+	l.setManager(m)
+	return l.openStream(ctx, m)
 }
 
-func (l *Login) stream(ctx context.Context, m *manager) (net.Conn, error) {
+func (l *Login) openStream(ctx context.Context, m *managerConn) (net.Conn, error) {
 	c, err := m.visit.Dial(ctx)
 	if err != nil {
 		return nil, l.explain(err)
@@ -69,8 +69,8 @@ func (l *Login) stream(ctx context.Context, m *manager) (net.Conn, error) {
 	return l.heard(c), nil
 }
 
-// use replaces the present manager by m, which may be nil. The caller holds l.connecting.
-func (l *Login) use(m *manager) {
+// setManager replaces the current manager with m, which may be nil. The caller holds l.connecting.
+func (l *Login) setManager(m *managerConn) {
 	if l.manager != nil {
 		l.stopChecks()
 		l.manager.close()
@@ -79,21 +79,21 @@ func (l *Login) use(m *manager) {
 		return
 	}
 	l.connections.Add(1)
-	if m.hasLeader { // another may still trust a manager that was removed
-		l.learn(m.entrance, nil)
+	if m.hasLeader { // a manager without a leader may still list a manager that was removed
+		l.saveClusterInfo(m.entrance, nil)
 	}
 	ctx, stop := context.WithCancel(context.Background())
 	l.stopChecks = stop
-	go l.check(ctx, m, l.further)
+	go l.monitorManager(ctx, m, l.further)
 }
 
-// find connects to the best manager that can be reached.
-func (l *Login) find(ctx context.Context, further []mesh.Endpoint) (*manager, error) {
-	m, err := search(ctx, union(l.known().endpoints(), further), l.call)
+// findManager connects to a reachable manager, preferring one that has a leader.
+func (l *Login) findManager(ctx context.Context, further []mesh.Endpoint) (*managerConn, error) {
+	m, err := raceManagers(ctx, mergeEndpoints(l.known().endpoints(), further), l.connect)
 	switch {
 	case err == nil:
 		return m, nil
-	case errors.Is(err, errRefused), errors.Is(err, mesh.ErrUnknownPerson) && !errors.Is(err, mesh.ErrWrongCluster):
+	case errors.Is(err, errLoginRefused), errors.Is(err, mesh.ErrUnknownPerson) && !errors.Is(err, mesh.ErrWrongCluster):
 		return nil, l.explain(mesh.ErrUnauthorized)
 	case errors.Is(err, mesh.ErrWrongCluster):
 		return nil, &api.Error{Code: api.CodeConflict, Message: "no manager of context " + l.context + " answers, but a node with another CA does: that node belongs to another cluster, or the cluster's CA was replaced",
@@ -104,42 +104,43 @@ func (l *Login) find(ctx context.Context, further []mesh.Endpoint) (*manager, er
 		Hint: strings.TrimSpace(mesh.Hint(err) + " If the cluster has other managers now, put the address of one of them in $ISONOMIA_MANAGERS.")}
 }
 
-var errRefused = errors.New("a manager refuses this user's login")
+var errLoginRefused = errors.New("a manager refuses this user's login")
 
-// call connects a second time if the first connection breaks before the manager has answered. A busy manager may reset a new
-// connection, and a login must not fail for that after it has used up its token.
-func (l *Login) call(ctx context.Context, at mesh.Endpoint) (*manager, error) {
-	m, err := l.callIf(ctx, at, l.accept)
+// connect connects to a manager, and retries once if the connection is reset. A busy manager may reset a new connection, and that must not fail a
+// login that has already used up its token.
+func (l *Login) connect(ctx context.Context, at mesh.Endpoint) (*managerConn, error) {
+	m, err := l.connectOnce(ctx, at, l.accept)
 	if errors.Is(err, mesh.ErrReset) && ctx.Err() == nil {
-		return l.callIf(ctx, at, l.accept)
+		return l.connectOnce(ctx, at, l.accept)
 	}
 	return m, err
 }
 
-// callIf counts a manager as reached only when its API has answered: an agent that hangs may still shake hands.
-func (l *Login) callIf(ctx context.Context, at mesh.Endpoint, accept func([]*x509.Certificate) error) (*manager, error) {
+// connectOnce connects to a manager whose certificate accept approves. It waits for an API answer, because a hung agent may still complete
+// handshakes.
+func (l *Login) connectOnce(ctx context.Context, at mesh.Endpoint, accept func([]*x509.Certificate) error) (*managerConn, error) {
 	v, err := mesh.CallVia(ctx, []mesh.Endpoint{at}, l.id, accept)
 	if err != nil {
 		return nil, err
 	}
-	m := &manager{visit: v, address: at.Address}
-	if m.entrance, m.hasLeader, err = l.ask(ctx, m); err == nil {
+	m := &managerConn{visit: v, address: at.Address}
+	if m.entrance, m.hasLeader, err = l.queryManager(ctx, m); err == nil {
 		return m, nil
 	}
 	defer m.close()
 	if api.CodeOf(err) == api.CodeDenied {
-		return nil, errRefused
+		return nil, errLoginRefused
 	}
-	if _, broken := v.Dial(ctx); ctx.Err() == nil && errors.Is(broken, mesh.ErrReset) { // the API's error does not keep its cause
+	if _, broken := v.Dial(ctx); ctx.Err() == nil && errors.Is(broken, mesh.ErrReset) { // use this error, because the API's error has lost its cause
 		err = broken
 	}
 	return nil, fmt.Errorf("%s: %w", at.Address, err)
 }
 
-// ask takes one round trip. An Entrance does not say whether it is stale, so the tokens are asked for beside it: that
-// list does, is short, and needs no other node.
-func (l *Login) ask(ctx context.Context, m *manager) (e api.Entrance, hasLeader bool, err error) {
-	dial := func(ctx context.Context) (net.Conn, error) { return l.stream(ctx, m) }
+// queryManager gets a manager's description of the cluster, and whether it has a leader, in one round trip. An Entrance has no stale flag, so it also
+// requests the token list in parallel, which has that flag, is short, and needs no other node.
+func (l *Login) queryManager(ctx context.Context, m *managerConn) (e api.Entrance, hasLeader bool, err error) {
+	dial := func(ctx context.Context) (net.Conn, error) { return l.openStream(ctx, m) }
 	var both sync.WaitGroup
 	both.Go(func() {
 		c := api.NewClientOver(m.address, dial)
@@ -155,18 +156,18 @@ func (l *Login) ask(ctx context.Context, m *manager) (e api.Entrance, hasLeader 
 	return e, hasLeader && err == nil, err
 }
 
-// check keeps the list of managers current while m is in use, and leaves m if it stays without a leader while another has
-// one. That breaks the streams of m, which would otherwise be silent for ever.
-func (l *Login) check(ctx context.Context, m *manager, further []mesh.Endpoint) {
+// monitorManager keeps the list of managers current while m is in use, and switches away if m stays without a leader while another manager has one.
+// Switching closes m's streams, which would otherwise hang forever.
+func (l *Login) monitorManager(ctx context.Context, m *managerConn, further []mesh.Endpoint) {
 	isWell := func() bool {
-		e, hasLeader, _ := l.ask(ctx, m)
+		e, hasLeader, _ := l.queryManager(ctx, m)
 		if hasLeader {
-			l.learn(e, nil)
+			l.saveClusterInfo(e, nil)
 		}
 		return hasLeader
 	}
 	for failures := 0; ; {
-		if wait.For(ctx, checkEvery); ctx.Err() != nil {
+		if wait.For(ctx, managerCheckInterval); ctx.Err() != nil {
 			return
 		}
 		if failures++; isWell() {
@@ -175,14 +176,14 @@ func (l *Login) check(ctx context.Context, m *manager, further []mesh.Endpoint) 
 		if failures < 2 {
 			continue
 		}
-		other, err := l.find(ctx, further)
+		other, err := l.findManager(ctx, further)
 		if api.CodeOf(err) == api.CodeDenied {
-			return // the next request reports it
+			return // the next request will report the denial
 		}
 		better := err == nil && other.hasLeader && !isWell()
 		l.connecting.Lock()
 		if better && l.manager == m {
-			l.use(other)
+			l.setManager(other)
 		} else {
 			other.close()
 		}
@@ -190,15 +191,15 @@ func (l *Login) check(ctx context.Context, m *manager, further []mesh.Endpoint) 
 	}
 }
 
-// Connections counts the connections to managers that requests have used so far.
+// Connections returns how many connections to managers this login has used so far.
 func (l *Login) Connections() int { return int(l.connections.Load()) }
 
-// Avoid moves on from the manager with that id, if another one with a leader answers.
+// Avoid switches to a manager other than the one with this ID, if such a manager answers and has a leader.
 func (l *Login) Avoid(ctx context.Context, id string) {
 	l.connecting.Lock()
 	defer l.connecting.Unlock()
-	other, err := search(ctx, union(l.known().endpoints(), l.further), func(ctx context.Context, at mesh.Endpoint) (*manager, error) {
-		return l.callIf(ctx, at, func(chain []*x509.Certificate) error {
+	other, err := raceManagers(ctx, mergeEndpoints(l.known().endpoints(), l.further), func(ctx context.Context, at mesh.Endpoint) (*managerConn, error) {
+		return l.connectOnce(ctx, at, func(chain []*x509.Certificate) error {
 			if len(chain) > 0 && idOf(chain[0]) == id {
 				return mesh.ErrUnauthorized
 			}
@@ -206,17 +207,17 @@ func (l *Login) Avoid(ctx context.Context, id string) {
 		})
 	})
 	if err == nil && other.hasLeader {
-		l.use(other)
+		l.setManager(other)
 	} else {
 		other.close()
 	}
 }
 
-// Refresh learns the managers at once, for a command that has changed them. outside has further addresses of some, by id.
+// Refresh updates the stored list of managers now, after a command has changed them. outside maps manager IDs to extra addresses, such as a NAT's.
 func (l *Login) Refresh(ctx context.Context, outside map[string]string) error {
 	c := l.Client()
 	defer c.Close()
-	if _, err := c.Version(ctx); err != nil { // connects
+	if _, err := c.Version(ctx); err != nil { // this request establishes the connection
 		return err
 	}
 	l.connecting.Lock()
@@ -225,17 +226,17 @@ func (l *Login) Refresh(ctx context.Context, outside map[string]string) error {
 	if m == nil {
 		return net.ErrClosed
 	}
-	e, hasLeader, err := l.ask(ctx, m)
+	e, hasLeader, err := l.queryManager(ctx, m)
 	if !hasLeader {
 		e = l.Person()
 	}
-	l.learn(e, outside)
+	l.saveClusterInfo(e, outside)
 	return err
 }
 
-// Close ends the connection.
+// Close closes the connection to the current manager.
 func (l *Login) Close() {
 	l.connecting.Lock()
 	defer l.connecting.Unlock()
-	l.use(nil)
+	l.setManager(nil)
 }

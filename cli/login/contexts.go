@@ -18,12 +18,12 @@ import (
 )
 
 const (
-	defaultContext = "default"
-	contextsDir    = "contexts"
-	currentFile    = "current-context"
+	defaultContext     = "default"
+	contextsDir        = "contexts"
+	currentContextFile = "current-context"
 )
 
-// Contexts is a directory of logins. Each has a name, and one is current.
+// Contexts is the path of a directory of named logins (contexts), one of which is current.
 type Contexts string
 
 // Context describes a stored login.
@@ -35,7 +35,7 @@ type Context struct {
 	Role     string   `json:"role"`
 	Managers []string `json:"managers"`
 	Dir      string   `json:"dir"`
-	Error    string   `json:"error,omitempty"` // why it cannot be read
+	Error    string   `json:"error,omitempty"` // why the login cannot be read, if so
 }
 
 func (c Contexts) dir(name string) string {
@@ -50,10 +50,10 @@ func (c Contexts) has(name string) bool {
 	return err == nil && state.ValidName(name)
 }
 
-// Names returns those of all contexts, sorted.
+// Names returns the sorted names of all contexts.
 func (c Contexts) Names() []string {
 	names := []string{defaultContext}
-	entries, _ := os.ReadDir(filepath.Join(string(c), contextsDir)) // it comes with the first named context
+	entries, _ := os.ReadDir(filepath.Join(string(c), contextsDir)) // the directory does not exist until the first named context is created
 	for _, e := range entries {
 		names = append(names, e.Name())
 	}
@@ -61,9 +61,9 @@ func (c Contexts) Names() []string {
 	return slices.DeleteFunc(slices.Compact(names), func(name string) bool { return !c.has(name) })
 }
 
-// current returns "" if no context is. Another never stands in for one that is gone: it is another cluster.
+// current returns the name of the current context, or "". It never falls back to another context, because that would be another cluster.
 func (c Contexts) current() string {
-	text, err := os.ReadFile(filepath.Join(string(c), currentFile))
+	text, err := os.ReadFile(filepath.Join(string(c), currentContextFile))
 	name := strings.TrimSpace(string(text))
 	if errors.Is(err, fs.ErrNotExist) {
 		name = defaultContext
@@ -74,10 +74,10 @@ func (c Contexts) current() string {
 	return name
 }
 
-// List describes all contexts, without asking their clusters.
+// List describes all contexts, without contacting their clusters.
 func (c Contexts) List() (all []Context) {
 	for _, name := range c.Names() {
-		f, err := readFile(c.dir(name))
+		f, err := readStoredLogin(c.dir(name))
 		one := Context{Name: name, Current: name == c.current(), Cluster: f.Cluster, Person: f.Name, Role: f.Role, Managers: []string{}, Dir: c.dir(name)}
 		for _, m := range f.Managers {
 			one.Managers = append(one.Managers, m.Address)
@@ -90,23 +90,23 @@ func (c Contexts) List() (all []Context) {
 	return all
 }
 
-func checkName(name string) error {
+func checkContextName(name string) error {
 	if state.ValidName(name) {
 		return nil
 	}
 	return &api.Error{Code: api.CodeUsage, Message: fmt.Sprintf("%q cannot be the name of a context", name), Hint: "Use lower-case letters, digits and inner hyphens."}
 }
 
-// Check returns an error unless the context exists. For a name that is free, it is also an fs.ErrNotExist.
+// Check returns an error unless the context exists. For a valid but unused name, the error matches fs.ErrNotExist.
 func (c Contexts) Check(name string) error {
-	if err := checkName(name); err != nil || c.has(name) {
+	if err := checkContextName(name); err != nil || c.has(name) {
 		return err
 	}
 	return errors.Join(&api.Error{Code: api.CodeUsage, Message: fmt.Sprintf("there is no context %q in %s", name, c),
 		Hint: "You have: " + cmp.Or(strings.Join(c.Names(), ", "), "none") + ". To add a context, use isonomia login."}, fs.ErrNotExist)
 }
 
-// Open reads the login of a context, or with "" that of the current one.
+// Open reads the login of the named context, or of the current context if name is "".
 func (c Contexts) Open(name string) (_ *Login, err error) {
 	switch name = cmp.Or(name, c.current()); {
 	case name != "":
@@ -119,10 +119,10 @@ func (c Contexts) Open(name string) (_ *Login, err error) {
 		name = defaultContext
 	}
 	l := &Login{dir: c.dir(name), context: name}
-	if filepath.Base(filepath.Dir(filepath.Clean(l.dir))) == contextsDir { // --node may name the directory of one context
+	if filepath.Base(filepath.Dir(filepath.Clean(l.dir))) == contextsDir { // --node may point directly at one context's directory
 		l.context = filepath.Base(l.dir)
 	}
-	if l.file, err = readFile(l.dir); err != nil {
+	if l.file, err = readStoredLogin(l.dir); err != nil {
 		return nil, err
 	}
 	if l.id, err = mesh.LoadIdentityFile(filepath.Join(l.dir, keyFile)); err == nil {
@@ -136,12 +136,12 @@ func (c Contexts) Use(name string) error {
 	if err := c.Check(name); err != nil || name == c.current() {
 		return err
 	}
-	return durable.WriteFile(filepath.Join(string(c), currentFile), []byte(name+"\n"), 0o600)
+	return durable.WriteFile(filepath.Join(string(c), currentContextFile), []byte(name+"\n"), 0o600)
 }
 
-// Rename copies before it deletes, so that a crash loses no login.
+// Rename renames a context. It copies the files before it deletes them, so that a crash cannot lose the login.
 func (c Contexts) Rename(from, to string) error {
-	if err := cmp.Or(c.Check(from), checkName(to)); err != nil {
+	if err := cmp.Or(c.Check(from), checkContextName(to)); err != nil {
 		return err
 	}
 	if c.has(to) {
@@ -167,7 +167,7 @@ func (c Contexts) Rename(from, to string) error {
 	return c.Remove(from)
 }
 
-// Remove deletes a login and its key, and no other file: a recovery key may lie beside them.
+// Remove deletes a context's login and key. It keeps other files, because a recovery key may be stored in the same directory.
 func (c Contexts) Remove(name string) error {
 	if err := c.Check(name); err != nil {
 		return err
@@ -178,24 +178,24 @@ func (c Contexts) Remove(name string) error {
 		}
 	}
 	if name != defaultContext {
-		_ = os.Remove(c.dir(name)) // only if it is empty
+		_ = os.Remove(c.dir(name)) // succeeds only if the directory is empty
 	}
 	return nil
 }
 
-// place returns the context for a new login. That is never one with a login of another cluster or person.
-func (c Contexts) place(wanted, person, addr string, token mesh.Token) (string, error) {
+// chooseContextName returns the context in which to store a new login. It never picks one that has a login of another cluster or user.
+func (c Contexts) chooseContextName(wanted, person, addr string, token mesh.Token) (string, error) {
 	renews := func(name string) bool {
-		f, err := readFile(c.dir(name))
-		mends := errors.Is(err, errDamaged) && name == cmp.Or(wanted, c.current())
-		return c.has(name) && (mends || f.Name == person && f.hasCAOf(token))
+		f, err := readStoredLogin(c.dir(name))
+		mends := errors.Is(err, errLoginFileDamaged) && name == cmp.Or(wanted, c.current())
+		return c.has(name) && (mends || f.Name == person && f.hasSameCA(token))
 	}
 	if wanted != "" {
 		if c.has(wanted) && !renews(wanted) {
 			return "", &api.Error{Code: api.CodeConflict, Message: "context " + wanted + " already has a login for another cluster, CA or user; the token was not used",
 				Hint: "Give another --context, or delete that login: isonomia context remove " + wanted}
 		}
-		return wanted, checkName(wanted)
+		return wanted, checkContextName(wanted)
 	}
 	if len(c.Names()) == 0 {
 		return defaultContext, nil

@@ -19,31 +19,31 @@ import (
 	"github.com/isonomia-mesh/isonomia/node/api"
 )
 
-// file is what a login knows of its cluster.
-type file struct {
+// storedLogin is the content of the login file: what a login knows about its cluster.
+type storedLogin struct {
 	api.Entrance
 	Asked time.Time `json:"asked"`
-	// Given is the address that the person logged in at. It may be the only one that they can reach.
+	// Given is the address at which the user logged in. It may be the only address that the user can reach.
 	Given string `json:"given,omitempty"`
-	// Outside has addresses that managers do not know as theirs, such as that of a NAT, by id.
+	// Outside maps manager IDs to addresses that the managers do not know themselves, such as a NAT's public address.
 	Outside map[string]string `json:"outside,omitempty"`
 }
 
-var errDamaged = errors.New("is damaged")
+var errLoginFileDamaged = errors.New("is damaged")
 
-func readFile(dir string) (f file, err error) {
+func readStoredLogin(dir string) (f storedLogin, err error) {
 	path := filepath.Join(dir, loginFile)
 	b, err := os.ReadFile(path)
 	if err != nil {
 		return f, err
 	}
 	if err := json.Unmarshal(b, &f); err != nil {
-		return file{}, fmt.Errorf("%s %w: %w; log in again", path, errDamaged, err)
+		return storedLogin{}, fmt.Errorf("%s %w: %w; log in again", path, errLoginFileDamaged, err)
 	}
 	return f, nil
 }
 
-func (f file) write(dir string) error {
+func (f storedLogin) write(dir string) error {
 	b, err := json.MarshalIndent(f, "", "  ")
 	if err != nil {
 		return err
@@ -51,9 +51,8 @@ func (f file) write(dir string) error {
 	return durable.WriteFile(filepath.Join(dir, loginFile), b, 0o600)
 }
 
-// endpoints returns where to try, in order. The given address comes early, so that a person who needs it does not wait for
-// every manager.
-func (f file) endpoints() (endpoints []mesh.Endpoint) {
+// endpoints returns the addresses to try, in order. Given comes early, so that a user who depends on it need not wait for every manager to time out.
+func (f storedLogin) endpoints() (endpoints []mesh.Endpoint) {
 	for _, m := range f.Managers {
 		endpoints = append(endpoints, mesh.Endpoint{Address: m.Address})
 		if address := f.Outside[m.ID]; address != "" {
@@ -66,7 +65,7 @@ func (f file) endpoints() (endpoints []mesh.Endpoint) {
 	case f.Given == "" || slices.Contains(endpoints, direct):
 	case slices.ContainsFunc(f.Workers, isGiven):
 		endpoints = slices.Insert(endpoints, second, carried)
-	default: // a name or a public address, of either kind of node
+	default: // a host name or public address, which may belong to a manager or a worker
 		endpoints = slices.Insert(endpoints, second, carried, direct)
 	}
 	for _, w := range f.Workers {
@@ -77,26 +76,26 @@ func (f file) endpoints() (endpoints []mesh.Endpoint) {
 	return endpoints
 }
 
-func (f file) hasManager(id string) bool {
+func (f storedLogin) hasManager(id string) bool {
 	return slices.ContainsFunc(f.Managers, func(m api.Entry) bool { return m.ID == id })
 }
 
-func (f file) hasCAOf(token mesh.Token) bool {
+func (f storedLogin) hasSameCA(token mesh.Token) bool {
 	ca, err := x509.ParseCertificate(f.CA)
 	return err == nil && (&mesh.CA{Cert: ca}).Fingerprint() == token.CAFingerprint
 }
 
-// learn stores what a manager with a leader has said, if that is news. A command does not fail because it cannot.
-func (l *Login) learn(e api.Entrance, outside map[string]string) {
+// saveClusterInfo stores the cluster's description from a manager that has a leader, if it changed. Write errors are ignored.
+func (l *Login) saveClusterInfo(e api.Entrance, outside map[string]string) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	if len(e.Managers) == 0 || len(outside) == 0 && reflect.DeepEqual(e, l.file.Entrance) {
 		return
 	}
 	l.file.Entrance, l.file.Asked = e, time.Now().UTC()
-	stored, err := readFile(l.dir)
+	stored, err := readStoredLogin(l.dir)
 	if err != nil || stored.Cluster != e.Cluster || stored.Name != e.Name {
-		return // another command has removed this login
+		return // another command has removed or replaced this login
 	}
 	all := map[string]string{}
 	for _, some := range []map[string]string{l.file.Outside, stored.Outside, outside} {
@@ -109,14 +108,14 @@ func (l *Login) learn(e api.Entrance, outside map[string]string) {
 	}
 }
 
-// cachePath is where a read-only login keeps what it learns. The file begins with a MAC: it says whom to trust, and CI
-// systems share their caches with jobs that have no secrets.
+// cachePath is where a login in a read-only directory stores its updates. The file begins with a MAC, because it says which managers to trust, and CI
+// systems share their caches with untrusted jobs.
 func (l *Login) cachePath() (string, error) {
 	dir, err := os.UserCacheDir()
 	return filepath.Join(dir, "isonomia", "logins", l.id.ID), err
 }
 
-func (l *Login) mac(text []byte) []byte {
+func (l *Login) cacheMAC(text []byte) []byte {
 	h := hmac.New(sha256.New, l.id.Key.Seed())
 	h.Write(slices.Concat([]byte("isonomia cached login "), text))
 	return h.Sum(nil)
@@ -134,20 +133,20 @@ func (l *Login) writeCache() error {
 	if err := os.MkdirAll(filepath.Dir(path), 0o700); err != nil {
 		return err
 	}
-	return durable.WriteFile(path, append(l.mac(text), text...), 0o600)
+	return durable.WriteFile(path, append(l.cacheMAC(text), text...), 0o600)
 }
 
-// readCache prefers the cache to the login's file if it is sound and newer.
+// readCache replaces the login's data with the cached copy, if that copy has a valid MAC and is newer.
 func (l *Login) readCache() {
 	path, err := l.cachePath()
 	if err != nil {
 		return
 	}
 	b, err := os.ReadFile(path)
-	if err != nil || len(b) < sha256.Size || !hmac.Equal(b[:sha256.Size], l.mac(b[sha256.Size:])) {
+	if err != nil || len(b) < sha256.Size || !hmac.Equal(b[:sha256.Size], l.cacheMAC(b[sha256.Size:])) {
 		return
 	}
-	var cached file
+	var cached storedLogin
 	if json.Unmarshal(b[sha256.Size:], &cached) == nil && cached.Cluster == l.file.Cluster && cached.Asked.After(l.file.Asked) {
 		l.file = cached
 	}

@@ -43,15 +43,15 @@ type Login struct {
 	former  string // the context that was current until Enter, if another
 	id      *mesh.Identity
 
-	connecting sync.Mutex // guards the next three; taken before mu
-	manager    *manager   // nil until the first request
+	connecting sync.Mutex   // guards the next three; taken before mu
+	manager    *managerConn // nil until the first request
 	stopChecks context.CancelFunc
 	further    []mesh.Endpoint
 
 	connections atomic.Int32
 
 	mu   sync.Mutex
-	file file
+	file storedLogin
 }
 
 // Dir returns the default directory of a user's login.
@@ -90,7 +90,7 @@ func (c Contexts) Enter(ctx context.Context, as, name, addr, token string) (*Log
 	if err != nil {
 		return nil, &api.Error{Code: api.CodeUsage, Message: "token: " + err.Error()}
 	}
-	if as, err = c.place(as, name, addr, tok); err != nil {
+	if as, err = c.chooseContextName(as, name, addr, tok); err != nil {
 		return nil, err
 	}
 	dir := c.dir(as)
@@ -116,22 +116,22 @@ func (c Contexts) Enter(ctx context.Context, as, name, addr, token string) (*Log
 	if err := json.Unmarshal(answer, &l.file.Entrance); err != nil {
 		return nil, fmt.Errorf("decode the answer of %s: %w", addr, err)
 	}
-	if !l.file.hasCAOf(tok) {
+	if !l.file.hasSameCA(tok) {
 		return nil, errors.New(addr + " cannot be trusted: its CA does not match the CA in the token")
 	}
 	l.file.Given = addr
 	for i := range l.file.Managers { // the answer may come from a worker, so its ids are not trusted
 		l.file.Managers[i].ID = ""
 	}
-	m, err := l.find(ctx, nil)
+	m, err := l.findManager(ctx, nil)
 	if err != nil {
 		return l, err
 	}
 	m.close()
-	earlier, _ := readFile(dir) // there may be none
+	earlier, _ := readStoredLogin(dir) // there may be none
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	l.file = file{Entrance: m.entrance, Asked: time.Now().UTC(), Given: addr, Outside: earlier.Outside}
+	l.file = storedLogin{Entrance: m.entrance, Asked: time.Now().UTC(), Given: addr, Outside: earlier.Outside}
 	if err := l.file.write(dir); err != nil {
 		return l, err
 	}
@@ -169,7 +169,7 @@ func (l *Login) Switched() string {
 	return fmt.Sprintf("the current context is now %s. Your former login is kept; to switch back: isonomia context use %s", l.context, l.former)
 }
 
-func (l *Login) known() file {
+func (l *Login) known() storedLogin {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	return l.file

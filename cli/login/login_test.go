@@ -14,6 +14,7 @@ import (
 	"testing/synctest"
 	"time"
 
+	"github.com/isonomia-mesh/isonomia/internal/testkit"
 	"github.com/isonomia-mesh/isonomia/mesh"
 	"github.com/isonomia-mesh/isonomia/node/api"
 )
@@ -30,12 +31,12 @@ func TestSearch(t *testing.T) {
 		took            time.Duration
 	}{
 		{"well silent", "well", 0},
-		{"silent well", "well", stagger},
-		{"slow well", "well", stagger},
+		{"silent well", "well", dialStaggerDelay},
+		{"slow well", "well", dialStaggerDelay},
 		{"refused well", "well", 0},
 		{"cut silent slow well", "well", 0},
 		{"cut-knowing", "well", 0},
-		{"cut silent", "cut", grace},
+		{"cut silent", "cut", minWaitForLeader},
 		{"cut cut-too", "cut", 0},
 		{"silent refused", "", 5 * time.Second},
 		{"", "", 0},
@@ -46,9 +47,9 @@ func TestSearch(t *testing.T) {
 				endpoints = append(endpoints, mesh.Endpoint{Address: address})
 			}
 			open, began, got := new(atomic.Int32), time.Now(), ""
-			m, err := search(t.Context(), endpoints, func(_ context.Context, at mesh.Endpoint) (*manager, error) {
+			m, err := raceManagers(t.Context(), endpoints, func(_ context.Context, at mesh.Endpoint) (*managerConn, error) {
 				<-time.After(map[string]time.Duration{"silent": 5 * time.Second, "slow": 3 * time.Second}[at.Address])
-				m := &manager{visit: countedVisit{open}, address: at.Address, hasLeader: !strings.HasPrefix(at.Address, "cut")}
+				m := &managerConn{visit: countedVisit{open}, address: at.Address, hasLeader: !strings.HasPrefix(at.Address, "cut")}
 				switch at.Address {
 				case "silent", "refused":
 					return nil, mesh.ErrUnreachable
@@ -71,12 +72,7 @@ func TestSearch(t *testing.T) {
 	}
 }
 
-func must(t *testing.T, err error) {
-	t.Helper()
-	if err != nil {
-		t.Fatal(err)
-	}
-}
+var must = testkit.Check
 
 // store gives ann a login to a new cluster, and returns a token of that.
 func store(t *testing.T, c Contexts, name string) mesh.Token {
@@ -84,7 +80,7 @@ func store(t *testing.T, c Contexts, name string) mesh.Token {
 	ca, err := mesh.NewCA(name)
 	must(t, err)
 	must(t, os.MkdirAll(c.dir(name), 0o700))
-	must(t, file{Entrance: api.Entrance{Cluster: name, Name: "ann", CA: ca.Cert.Raw}}.write(c.dir(name)))
+	must(t, storedLogin{Entrance: api.Entrance{Cluster: name, Name: "ann", CA: ca.Cert.Raw}}.write(c.dir(name)))
 	return mesh.Token{CAFingerprint: ca.Fingerprint()}
 }
 
@@ -107,7 +103,7 @@ func TestNoLoginIsReplaced(t *testing.T) {
 		{"n1", "bob", "n1:1", second, ""},
 		{"..", "ann", "n1:1", first, ""},
 	} {
-		if got, err := c.place(tc.wanted, tc.person, tc.addr, tc.token); (err != nil) != (tc.want == "") || err == nil && got != tc.want {
+		if got, err := c.chooseContextName(tc.wanted, tc.person, tc.addr, tc.token); (err != nil) != (tc.want == "") || err == nil && got != tc.want {
 			t.Errorf("%s@%s as %q: got %q, %v; want %q", tc.person, tc.addr, tc.wanted, got, err, tc.want)
 		}
 	}
@@ -134,7 +130,7 @@ func TestContexts(t *testing.T) {
 	if after.Context() != "prod" || after.id.ID != before.id.ID || !after.file.hasManager("a") {
 		t.Errorf("after the rename: %s, %+v", after, after.file)
 	}
-	before.learn(api.Entrance{Cluster: "c", Name: "ann", Managers: []api.Entry{{ID: "b"}}}, nil) // as ui would
+	before.saveClusterInfo(api.Entrance{Cluster: "c", Name: "ann", Managers: []api.Entry{{ID: "b"}}}, nil) // as ui would
 	must(t, c.Remove("prod"))
 	if _, err := Open(dir); api.CodeOf(err) != api.CodeUsage || !slices.Equal(c.Names(), []string{"lab"}) {
 		t.Errorf("without the current context: %v, %v", c.Names(), err)
@@ -156,7 +152,7 @@ func TestLearning(t *testing.T) {
 	l := opened()
 	e := l.Person()
 	e.Managers = []api.Entry{{ID: "a", Address: "private"}}
-	l.learn(e, map[string]string{"a": "public", "worker": "edge"})
+	l.saveClusterInfo(e, map[string]string{"a": "public", "worker": "edge"})
 	stored := []mesh.Endpoint{{Address: "private"}, {Address: "public"}}
 	opened(stored...)
 

@@ -10,17 +10,18 @@ import (
 )
 
 const (
-	stagger = 200 * time.Millisecond // between the starts of two attempts
-	// grace is the least time for which a manager with a leader is awaited, once one without has answered.
-	grace = 700 * time.Millisecond
+	dialStaggerDelay = 200 * time.Millisecond // the delay between starting attempts at two managers
+	// minWaitForLeader is the shortest time to keep looking for a manager with a leader, after a manager without one has answered.
+	minWaitForLeader = 700 * time.Millisecond
 )
 
-// search returns the first manager that answers and has a leader, or else the first that answers. It closes the others.
-func search(ctx context.Context, endpoints []mesh.Endpoint, call func(context.Context, mesh.Endpoint) (*manager, error)) (*manager, error) {
+// raceManagers connects to endpoints in parallel, and returns the first manager that has a leader, or else the first that answers. It closes the
+// rest.
+func raceManagers(ctx context.Context, endpoints []mesh.Endpoint, call func(context.Context, mesh.Endpoint) (*managerConn, error)) (*managerConn, error) {
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
 	type result struct {
-		*manager
+		*managerConn
 		err  error
 		took time.Duration
 	}
@@ -35,18 +36,18 @@ func search(ctx context.Context, endpoints []mesh.Endpoint, call func(context.Co
 			m.close()
 		}
 	}
-	var leaderless *manager
+	var leaderless *managerConn
 	var enough <-chan time.Time
 	var errs []error
 	for started, ended := 0, 0; ended < len(endpoints); {
 		if started < len(endpoints) {
 			go attempt(endpoints[started])
 			if started++; leaderless != nil {
-				continue // all get the whole grace
+				continue // start the remaining attempts now, so that each gets the full waiting time
 			}
 		}
 		select {
-		case <-time.After(stagger):
+		case <-time.After(dialStaggerDelay):
 		case <-enough:
 			return leaderless, nil
 		case r := <-results:
@@ -55,12 +56,12 @@ func search(ctx context.Context, endpoints []mesh.Endpoint, call func(context.Co
 				errs = append(errs, r.err)
 			case r.hasLeader:
 				leaderless.close()
-				return r.manager, nil
+				return r.managerConn, nil
 			case leaderless != nil:
 				r.close()
 			default:
-				leaderless, enough = r.manager, time.After(max(grace, 2*r.took))
-				endpoints = union(endpoints, file{Entrance: r.entrance}.endpoints())
+				leaderless, enough = r.managerConn, time.After(max(minWaitForLeader, 2*r.took))
+				endpoints = mergeEndpoints(endpoints, storedLogin{Entrance: r.entrance}.endpoints())
 			}
 		}
 	}
@@ -70,7 +71,7 @@ func search(ctx context.Context, endpoints []mesh.Endpoint, call func(context.Co
 	return nil, errors.Join(mesh.ErrUnreachable, errors.Join(errs...))
 }
 
-func union(a, b []mesh.Endpoint) (all []mesh.Endpoint) {
+func mergeEndpoints(a, b []mesh.Endpoint) (all []mesh.Endpoint) {
 	for _, at := range slices.Concat(a, b) {
 		if !slices.Contains(all, at) {
 			all = append(all, at)

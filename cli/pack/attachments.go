@@ -7,9 +7,10 @@ import (
 	"github.com/google/go-containerregistry/pkg/v1/types"
 )
 
-// isAttachment reports whether an entry of an index is about an image, as an attestation or a signature is. Each tool marks that in its own way.
+// isAttachment reports whether an OCI index entry is metadata, such as an attestation or signature, rather than an image. Tools mark that
+// differently.
 func isAttachment(d v1.Descriptor) bool {
-	artifact := types.MediaType(d.ArtifactType) // some tools put the type of an image's configuration here
+	artifact := types.MediaType(d.ArtifactType) // some tools put the media type of an image's configuration here
 	cosignKind, fromCosign := strings.CutPrefix(d.Annotations["kind"], "dev.cosignproject.cosign/")
 	return d.Platform != nil && d.Platform.OS == "unknown" ||
 		d.Annotations["vnd.docker.reference.type"] == "attestation-manifest" ||

@@ -24,59 +24,61 @@ import (
 	"github.com/isonomia-mesh/isonomia/internal/wait"
 )
 
-const blobTries = 5 // in a row that get no further
+const maxDownloadAttempts = 5 // consecutive attempts without progress before a download fails
 
-var errDamaged = errors.New("the content is damaged: it has another digest than expected")
+var errDigestMismatch = errors.New("the content is damaged: it has another digest than expected")
 
-// blobs downloads the layers of one image into files, from which a later try or a later deployment goes on.
-type blobs struct {
+// layerDownloader downloads one image's layers into cache files, from which a retry or a later deployment can resume.
+type layerDownloader struct {
 	repo   name.Repository
 	image  v1.Image
-	all    []v1.Descriptor
-	client *http.Client // logged in
+	layers []v1.Descriptor
+	client *http.Client // authenticated with the registry
 	cache  string
-	pause  time.Duration // after the first try that gets no further; then twice as long
+	pause  time.Duration // the delay after the first attempt without progress; it doubles each time
 
-	mu       sync.Mutex // guards the rest, and orders the calls of progress
-	has      map[v1.Hash]int64
-	came     int64
-	total    int64
-	progress func(came, total int64)
+	mu           sync.Mutex // guards the fields below, and serializes calls to progress
+	bytesByLayer map[v1.Hash]int64
+	received     int64
+	total        int64
+	progress     func(came, total int64)
 }
 
-// expect says which layers make up the progress from now on. b may be nil.
-func (b *blobs) expect(digests []string, progress func(came, total int64)) {
+// resetProgress sets which layers count towards the progress from now on. It does nothing if b is nil.
+func (b *layerDownloader) resetProgress(digests []string, progress func(came, total int64)) {
 	if b == nil {
 		return
 	}
-	b.has, b.came, b.total, b.progress = map[v1.Hash]int64{}, 0, 0, progress
-	for _, d := range b.all {
-		if _, counted := b.has[d.Digest]; !counted && slices.Contains(digests, d.Digest.String()) {
-			b.has[d.Digest] = 0
+	b.bytesByLayer, b.received, b.total, b.progress = map[v1.Hash]int64{}, 0, 0, progress
+	for _, d := range b.layers {
+		if _, counted := b.bytesByLayer[d.Digest]; !counted && slices.Contains(digests, d.Digest.String()) {
+			b.bytesByLayer[d.Digest] = 0
 			b.total += d.Size
 		}
 	}
 }
 
-func (b *blobs) report(d v1.Descriptor, has int64) {
+func (b *layerDownloader) reportProgress(d v1.Descriptor, has int64) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
-	b.came += has - b.has[d.Digest]
-	b.has[d.Digest] = has
-	b.progress(b.came, b.total)
+	b.received += has - b.bytesByLayer[d.Digest]
+	b.bytesByLayer[d.Digest] = has
+	b.progress(b.received, b.total)
 }
 
-func (b *blobs) path(d v1.Descriptor) string { return filepath.Join(b.cache, "blob-"+d.Digest.Hex) }
+func (b *layerDownloader) path(d v1.Descriptor) string {
+	return filepath.Join(b.cache, "blob-"+d.Digest.Hex)
+}
 
-func (b *blobs) discard() {
-	for _, d := range b.all {
+func (b *layerDownloader) discard() {
+	for _, d := range b.layers {
 		if b.cache != "" {
-			_ = os.Remove(b.path(d)) // at worst forgetUnused does it
+			_ = os.Remove(b.path(d)) // if this fails, forgetUnused removes the file later
 		}
 	}
 }
 
-// blobFile is a download. Deployments that share one write the same bytes to the same places.
+// blobFile is the file of one layer's download. Concurrent deployments can share it, because they write the same bytes at the same offsets.
 type blobFile struct {
 	*os.File
 	temporary bool
@@ -89,7 +91,7 @@ func (f blobFile) Close() error {
 	return f.File.Close()
 }
 
-func (b *blobs) create(d v1.Descriptor) (blobFile, error) {
+func (b *layerDownloader) create(d v1.Descriptor) (blobFile, error) {
 	if os.MkdirAll(b.cache, 0o700) == nil {
 		if f, err := os.OpenFile(b.path(d), os.O_CREATE|os.O_RDWR, 0o600); err == nil {
 			return blobFile{File: f}, nil
@@ -99,8 +101,8 @@ func (b *blobs) create(d v1.Descriptor) (blobFile, error) {
 	return blobFile{f, true}, err
 }
 
-// open returns a layer once it is here and has its digest.
-func (b *blobs) open(ctx context.Context, d v1.Descriptor) (io.ReadCloser, error) {
+// open downloads a layer if needed, verifies its digest, and returns its content.
+func (b *layerDownloader) open(ctx context.Context, d v1.Descriptor) (io.ReadCloser, error) {
 	if d.Size < 0 || d.Size > maxBytes {
 		return nil, fmt.Errorf("the declared size is not between 0 and %d GiB", maxBytes>>30)
 	}
@@ -108,19 +110,19 @@ func (b *blobs) open(ctx context.Context, d v1.Descriptor) (io.ReadCloser, error
 	if err != nil {
 		return nil, err
 	}
-	if err = b.complete(ctx, f.File, d); errors.Is(err, errDamaged) { // perhaps in the cache, or on the way
-		err = b.complete(ctx, f.File, d)
+	if err = b.completeDownload(ctx, f.File, d); errors.Is(err, errDigestMismatch) { // retry once: the damage may be in the cache, or have happened in transit
+		err = b.completeDownload(ctx, f.File, d)
 	}
 	sum, unknown := v1.Hasher(d.Digest.Algorithm)
 	if err = cmp.Or(err, unknown); err != nil {
 		_ = f.Close()
 		return nil, refusal(err)
 	}
-	return checked{f, io.NewSectionReader(f, 0, d.Size), sum, d.Digest.Hex}, nil // another deployment may still write to it
+	return checked{f, io.NewSectionReader(f, 0, d.Size), sum, d.Digest.Hex}, nil // verify again while reading, since another deployment may still write to the file
 }
 
-// complete downloads what a file lacks. It empties one that then has another digest.
-func (b *blobs) complete(ctx context.Context, f *os.File, d v1.Descriptor) error {
+// completeDownload downloads the part of a layer that f lacks. If the result has the wrong digest, it empties f.
+func (b *layerDownloader) completeDownload(ctx context.Context, f *os.File, d v1.Descriptor) error {
 	has, err := f.Seek(0, io.SeekEnd)
 	if err != nil {
 		return err
@@ -131,24 +133,24 @@ func (b *blobs) complete(ctx context.Context, f *os.File, d v1.Descriptor) error
 			furthest, failures = has, 0
 			continue
 		}
-		if failures++; failures == blobTries || !isTemporary(err) || ctx.Err() != nil {
+		if failures++; failures == maxDownloadAttempts || !isTemporary(err) || ctx.Err() != nil {
 			return cmp.Or(ctx.Err(), err)
 		}
 		wait.For(ctx, b.pause<<(failures-1))
 	}
-	b.report(d, d.Size)
+	b.reportProgress(d, d.Size)
 	sum, err := v1.Hasher(d.Digest.Algorithm)
 	if err == nil {
 		_, err = io.Copy(sum, io.NewSectionReader(f, 0, d.Size))
 	}
 	if err == nil && hex.EncodeToString(sum.Sum(nil)) != d.Digest.Hex {
-		return errors.Join(errDamaged, f.Truncate(0))
+		return errors.Join(errDigestMismatch, f.Truncate(0))
 	}
 	return err
 }
 
-// fetch makes one request, and returns how far it got.
-func (b *blobs) fetch(ctx context.Context, f *os.File, d v1.Descriptor, has int64) (int64, error) {
+// fetch makes one request for a layer from the offset has, and returns the offset that it reached.
+func (b *layerDownloader) fetch(ctx context.Context, f *os.File, d v1.Descriptor, has int64) (int64, error) {
 	body, from, err := b.request(ctx, d, has)
 	if err != nil {
 		return has, err
@@ -156,7 +158,7 @@ func (b *blobs) fetch(ctx context.Context, f *os.File, d v1.Descriptor, has int6
 	came := from
 	body = stallable(body, func(n int) {
 		came += int64(n)
-		b.report(d, came)
+		b.reportProgress(d, came)
 	})
 	defer body.Close()
 	n, err := io.CopyN(io.NewOffsetWriter(f, from), body, d.Size-from)
@@ -166,9 +168,9 @@ func (b *blobs) fetch(ctx context.Context, f *os.File, d v1.Descriptor, has int6
 	return from + n, err
 }
 
-// request returns a layer from an offset on, or from 0 if the registry serves no ranges.
-func (b *blobs) request(ctx context.Context, d v1.Descriptor, offset int64) (body io.ReadCloser, from int64, err error) {
-	if offset == 0 { // the library also knows layers that are stored elsewhere
+// request returns a layer's content from offset, or from 0 if the registry does not support range requests.
+func (b *layerDownloader) request(ctx context.Context, d v1.Descriptor, offset int64) (body io.ReadCloser, from int64, err error) {
+	if offset == 0 { // use the library, which also handles layers stored outside the registry
 		l, err := b.image.LayerByDigest(d.Digest)
 		if err == nil {
 			body, err = l.Compressed()
@@ -197,11 +199,11 @@ func (b *blobs) request(ctx context.Context, d v1.Descriptor, offset int64) (bod
 	return b.request(ctx, d, 0)
 }
 
-// isTemporary reports whether a registry has failed, and neither answered no nor run into a fault of this machine.
+// isTemporary reports whether a download error is worth retrying: it is neither a refusal by the registry nor a local file error.
 func isTemporary(err error) bool {
 	var said *transport.Error
 	if errors.As(err, &said) {
 		return said.StatusCode >= http.StatusInternalServerError || said.StatusCode == http.StatusTooManyRequests || said.StatusCode == http.StatusRequestTimeout
 	}
-	return err != nil && !errors.Is(err, errPlainHTTP) && !errors.Is(err, errComeLater) && !errors.As(err, new(*fs.PathError))
+	return err != nil && !errors.Is(err, errPlainHTTP) && !errors.Is(err, errRetryLater) && !errors.As(err, new(*fs.PathError))
 }

@@ -12,6 +12,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/isonomia-mesh/isonomia/internal/testkit"
 	"github.com/isonomia-mesh/isonomia/internal/upload"
 )
 
@@ -86,9 +87,7 @@ func TestPullsResume(t *testing.T) {
 func pullLayer(t *testing.T, at, cache string) error {
 	t.Helper()
 	p, err := PullWith(t.Context(), at, PullOptions{System: "linux/amd64", Cache: cache})
-	if err != nil {
-		t.Fatal(err)
-	}
+	testkit.Check(t, err)
 	p.blobs.pause = 0
 	o := p.Original()
 	c, err := o.Config()
@@ -96,9 +95,7 @@ func pullLayer(t *testing.T, at, cache string) error {
 		t.Fatalf("%+v, %v", c, err)
 	}
 	files, err := upload.NewStage()
-	if err != nil {
-		t.Fatal(err)
-	}
+	testkit.Check(t, err)
 	defer files.Close()
 	done := false
 	err = o.StageLayers([]*StagedLayer{{Digest: c.Layers[0], Files: files}}, func(came, total int64) { done = came == total })
@@ -122,7 +119,7 @@ func TestLoginsAreEncrypted(t *testing.T) {
 		f := strings.Split(request, " ")
 		req := httptest.NewRequestWithContext(t.Context(), f[0], f[1], nil)
 		req.Header.Set("Authorization", f[2])
-		if _, err := (loginGuard{nowhere{}}).RoundTrip(req); errors.Is(err, errPlainHTTP) != refused { //nolint:bodyclose // there is no answer
+		if _, err := (plainHTTPGuard{nowhere{}}).RoundTrip(req); errors.Is(err, errPlainHTTP) != refused { //nolint:bodyclose // there is no answer
 			t.Errorf("%s: %v", request, err)
 		}
 	}

@@ -60,7 +60,7 @@ func readImage(at, system string, unpack func(layered) (image.Config, error)) (i
 }
 
 // openImage opens a directory or an archive. Nothing in it leads to other files of this machine.
-func openImage(at string) (fileSet, error) {
+func openImage(at string) (layoutFS, error) {
 	info, err := os.Stat(at)
 	if err != nil {
 		return nil, err
@@ -87,7 +87,7 @@ func openImage(at string) (fileSet, error) {
 	return stage, nil
 }
 
-func openLayout(files fileSet, system string) (layered, error) {
+func openLayout(files layoutFS, system string) (layered, error) {
 	index, err := document(files, "index.json")
 	if errors.Is(err, fs.ErrNotExist) {
 		return openSaved(files)
@@ -99,7 +99,7 @@ func openLayout(files fileSet, system string) (layered, error) {
 }
 
 // openIndex finds the image for a system in an index of OCI.
-func openIndex(files fileSet, raw []byte, system string, more int) (layered, error) {
+func openIndex(files layoutFS, raw []byte, system string, more int) (layered, error) {
 	index, err := v1.ParseIndexManifest(bytes.NewReader(raw))
 	if err != nil {
 		return layered{}, fmt.Errorf("read the image's index: %w", err)
@@ -162,7 +162,7 @@ func choose(all []v1.Descriptor, system string) (v1.Descriptor, error) {
 }
 
 // openSaved reads an image in the format of older versions of docker save.
-func openSaved(files fileSet) (layered, error) {
+func openSaved(files layoutFS) (layered, error) {
 	raw, err := document(files, "manifest.json")
 	if errors.Is(err, fs.ErrNotExist) {
 		return layered{}, errors.New("the file is not a container image: it has neither index.json nor manifest.json; create an image file with docker save")
@@ -191,7 +191,7 @@ func openSaved(files fileSet) (layered, error) {
 }
 
 // document reads a file of bounded size.
-func document(files fileSet, name string) ([]byte, error) {
+func document(files layoutFS, name string) ([]byte, error) {
 	f, err := files.Open(clean(name))
 	if err != nil {
 		return nil, err
@@ -207,7 +207,7 @@ func document(files fileSet, name string) ([]byte, error) {
 func blobPath(h v1.Hash) string { return path.Join("blobs", h.Algorithm, h.Hex) }
 
 // blob reads a document that is named by its digest.
-func blob(files fileSet, h v1.Hash) ([]byte, error) {
+func blob(files layoutFS, h v1.Hash) ([]byte, error) {
 	raw, err := document(files, blobPath(h))
 	if err != nil {
 		return nil, err
@@ -311,6 +311,6 @@ func signalName(s string) string {
 
 // Image downloads the layers and unpacks the image into dir.
 func (p *Pulled) Image(dir string, progress func(came, total int64)) (image.Config, error) {
-	p.blobs.expect(p.digests, progress)
+	p.blobs.resetProgress(p.digests, progress)
 	return p.unpack(dir)
 }

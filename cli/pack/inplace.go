@@ -9,29 +9,29 @@ import (
 	"path"
 )
 
-// fileSet has the files of an image's layout.
-type fileSet interface {
+// layoutFS gives access to the files of an image saved as a directory or archive.
+type layoutFS interface {
 	fs.FS
 	io.Closer
 }
 
-// inPlace reads the files of a tar archive where they are, so that an unchanged layer costs nothing.
-type inPlace struct {
+// tarFS reads the files of a tar archive without unpacking it, so that unchanged layers cost no I/O.
+type tarFS struct {
 	io.Closer
-	files map[string]member
+	files map[string]tarMember
 }
 
-type member struct {
+type tarMember struct {
 	io.SectionReader
 	info fs.FileInfo
 }
 
-func (m *member) Stat() (fs.FileInfo, error) { return m.info, nil }
-func (*member) Close() error                 { return nil }
+func (m *tarMember) Stat() (fs.FileInfo, error) { return m.info, nil }
+func (*tarMember) Close() error                 { return nil }
 
-// indexTar reports false unless f is an uncompressed archive of plain files and directories.
-func indexTar(f *os.File) (inPlace, bool) {
-	all := inPlace{f, map[string]member{}}
+// indexTar lists the files in f. It returns false unless f is an uncompressed tar archive of only regular files and directories.
+func indexTar(f *os.File) (tarFS, bool) {
+	all := tarFS{f, map[string]tarMember{}}
 	for t := tar.NewReader(f); ; {
 		h, err := t.Next()
 		if err != nil {
@@ -45,11 +45,11 @@ func indexTar(f *os.File) (inPlace, bool) {
 		if err != nil || h.Typeflag != tar.TypeReg || sparse || len(all.files) >= maxEntries {
 			return all, false
 		}
-		all.files[path.Clean(h.Name)] = member{*io.NewSectionReader(f, at, h.Size), h.FileInfo()}
+		all.files[path.Clean(h.Name)] = tarMember{*io.NewSectionReader(f, at, h.Size), h.FileInfo()}
 	}
 }
 
-func (a inPlace) Open(name string) (fs.File, error) {
+func (a tarFS) Open(name string) (fs.File, error) {
 	m, ok := a.files[path.Clean(name)]
 	if !ok {
 		return nil, &fs.PathError{Op: "open", Path: name, Err: fs.ErrNotExist}

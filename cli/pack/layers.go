@@ -315,7 +315,7 @@ func (c checked) Read(b []byte) (int, error) {
 	n, err := c.from.Read(b)
 	c.sum.Write(b[:n])
 	if errors.Is(err, io.EOF) && hex.EncodeToString(c.sum.Sum(nil)) != c.want {
-		err = errDamaged
+		err = errDigestMismatch
 	}
 	return n, err
 }

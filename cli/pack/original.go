@@ -20,16 +20,16 @@ import (
 	"github.com/isonomia-mesh/isonomia/model/image"
 )
 
-const layersAtOnce = 3 // as in Docker
+const maxParallelLayers = 3 // the same default as Docker's
 
-// Original is an image in a file or a registry, whose layers are read only if they are asked for.
+// Original is a container image in a local file or a registry. Its layers are read only on demand.
 type Original struct {
 	layered
-	files fileSet // nil in a registry
-	blobs *blobs  // nil in a file
+	files layoutFS         // nil if the image is in a registry
+	blobs *layerDownloader // nil if the image is in a local file
 }
 
-// OpenImage opens an image of this machine: see Image.
+// OpenImage opens a local image for a platform. See Image for the accepted forms.
 func OpenImage(at, system string) (*Original, error) {
 	files, err := openImage(at)
 	if err != nil {
@@ -43,35 +43,35 @@ func OpenImage(at, system string) (*Original, error) {
 	return &Original{layered: l, files: files}, nil
 }
 
-// Original returns the image.
+// Original returns the pulled image, with its layers not yet downloaded.
 func (p *Pulled) Original() *Original { return &Original{layered: p.layered, blobs: p.blobs} }
 
-// Close releases the image. Downloads stay in the cache for the next try, unless the image was sent.
+// Close releases the image. Unless sent is true, downloaded layers stay in the cache for a retry.
 func (o *Original) Close(sent bool) {
 	if o.files != nil {
-		_ = o.files.Close() // it was only read
+		_ = o.files.Close() // closing files that were only read cannot lose data
 	} else if sent {
 		o.blobs.discard()
 	}
 }
 
-// Flatten stages the image as a flat package.
+// Flatten merges the image's layers into one file tree in to, and returns the image's configuration.
 func (o *Original) Flatten(to *upload.Stage, progress func(came, total int64)) (image.Config, error) {
-	o.blobs.expect(o.digests, progress)
+	o.blobs.resetProgress(o.digests, progress)
 	return o.unpackTo(to)
 }
 
-// Config returns the configuration for a package with layers. The node fills in User and Home.
+// Config returns the image's configuration for a package that keeps its layers separate. The node fills in User and Home.
 func (o *Original) Config() (image.Config, error) {
 	said, err := o.settings()
 	if err != nil {
 		return image.Config{}, err
 	}
 	var docker struct {
-		Config struct{ Healthcheck *image.Health } // v1.HealthConfig lacks a field
+		Config struct{ Healthcheck *image.Health } // parsed here because v1.HealthConfig lacks a field
 	}
 	c, err := configOf(said)
-	if err = cmp.Or(err, json.Unmarshal(o.config, &docker), o.findDigests()); err != nil {
+	if err = cmp.Or(err, json.Unmarshal(o.config, &docker), o.computeMissingDigests()); err != nil {
 		return c, err
 	}
 	c.Layers, c.Digest, c.RunAs, c.RawStopSignal, c.Health = o.digests, o.manifest, said.User, said.StopSignal, docker.Config.Healthcheck
@@ -79,8 +79,8 @@ func (o *Original) Config() (image.Config, error) {
 	return c, nil
 }
 
-// findDigests computes those that the older format of docker save does not state.
-func (o *Original) findDigests() error {
+// computeMissingDigests hashes the layers whose digests the older "docker save" format does not record.
+func (o *Original) computeMissingDigests() error {
 	for _, open := range o.layers[len(o.digests):] {
 		r, err := open()
 		if err != nil {
@@ -95,24 +95,24 @@ func (o *Original) findDigests() error {
 	return nil
 }
 
-// StagedLayer is a layer as a package has it.
+// StagedLayer is an image layer, converted to the files that a package stores for it, and ready to upload.
 type StagedLayer struct {
 	Digest string
 	Files  *upload.Stage
-	Size   int64 // of its files
+	Size   int64 // the total size of Files, in bytes
 
 	index []byte
 }
 
-// StageLayers fills the empty Files of some of the layers that Config names.
+// StageLayers reads each wanted layer into its empty Files. The layers must be among those that Config returns.
 func (o *Original) StageLayers(wanted []*StagedLayer, progress func(came, total int64)) error {
 	var digests []string
 	for _, l := range wanted {
 		digests = append(digests, l.Digest)
 	}
-	o.blobs.expect(digests, progress)
+	o.blobs.resetProgress(digests, progress)
 	group, failed := errgroup.WithContext(context.Background())
-	group.SetLimit(layersAtOnce)
+	group.SetLimit(maxParallelLayers)
 	for _, l := range wanted {
 		group.Go(func() error {
 			if err := failed.Err(); err != nil {
@@ -128,7 +128,7 @@ func (o *Original) StageLayers(wanted []*StagedLayer, progress func(came, total 
 	if err := group.Wait(); err != nil {
 		return err
 	}
-	// Whether layers fit together shows here as far as all below them were read, and otherwise on the node.
+	// Check that the layers stack correctly, as far as all lower layers were read here. The node checks the rest.
 	var lowest []layer.Layer
 	for _, digest := range o.digests {
 		i := slices.Index(digests, digest)

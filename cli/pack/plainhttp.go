@@ -15,19 +15,19 @@ const maxRedirects = 10
 
 var errPlainHTTP = errors.New("the registry uses plain HTTP, so the login would not be encrypted")
 
-// loginGuard keeps passwords and tokens off unencrypted connections to other machines. It lies below the library's
-// transport, so it also sees redirects and the requests to a token server, where a POST has the secret in its body.
-type loginGuard struct{ http.RoundTripper }
+// plainHTTPGuard refuses to send passwords and tokens unencrypted to other machines. It sits below the registry library's transport, so it also sees
+// redirects, and POST requests to a token server, whose body has the secret.
+type plainHTTPGuard struct{ http.RoundTripper }
 
-func (g loginGuard) RoundTrip(req *http.Request) (*http.Response, error) {
+func (g plainHTTPGuard) RoundTrip(req *http.Request) (*http.Response, error) {
 	secret := req.Header.Get("Authorization") != "" || req.Method == http.MethodPost
-	if secret && req.URL.Scheme != "https" && !staysHere(req) {
+	if secret && req.URL.Scheme != "https" && !isLoopbackRequest(req) {
 		return nil, errPlainHTTP
 	}
 	return g.RoundTripper.RoundTrip(req)
 }
 
-func staysHere(req *http.Request) bool {
+func isLoopbackRequest(req *http.Request) bool {
 	host := req.URL.Hostname()
 	if !strings.HasSuffix(host, ".localhost") {
 		return hostaddr.IsLoopback(host)
@@ -39,7 +39,7 @@ func staysHere(req *http.Request) bool {
 	return err == nil && !slices.ContainsFunc(all, func(ip net.IP) bool { return !ip.IsLoopback() })
 }
 
-// checkRedirect keeps a registry from sending a resumed download into the local network, as the library does for others.
+// checkRedirect stops a registry from redirecting a resumed download into the local network, as the library does for its own requests.
 func checkRedirect(req *http.Request, via []*http.Request) error {
 	host := req.URL.Hostname()
 	ip := net.ParseIP(host)

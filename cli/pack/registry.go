@@ -30,7 +30,7 @@ import (
 type Pulled struct {
 	Digest string // of the image for one system
 	layered
-	blobs *blobs
+	blobs *layerDownloader
 }
 
 // Pull fetches an image's manifest from its registry, with the credentials that docker login has stored on this machine. If the
@@ -98,7 +98,7 @@ func (r puller) pull(ctx context.Context, at string) (*Pulled, error) {
 	defer time.AfterFunc(within, func() { cancel(fmt.Errorf("the registry has not answered in %s", within)) }).Stop()
 	for pause := downloadPause; ; pause *= 2 {
 		p, err := r.logIn(ctx)
-		if errors.Is(err, errComeLater) {
+		if errors.Is(err, errRetryLater) {
 			return nil, r.unavailable(err, err)
 		}
 		if err == nil || !isOutage(err) && ctx.Err() == nil {
@@ -180,9 +180,9 @@ func (r puller) logIn(ctx context.Context) (*Pulled, error) {
 }
 
 func (r puller) ask(ctx context.Context, auth authn.Authenticator) (*Pulled, error) {
-	repo, via := r.ref.Context(), http.RoundTripper(obedient{r.transport(), manifestWithin / 2})
+	repo, via := r.ref.Context(), http.RoundTripper(retryAfterTransport{r.transport(), manifestWithin / 2})
 	if auth != authn.Anonymous && !r.insecure {
-		via = loginGuard{via}
+		via = plainHTTPGuard{via}
 	}
 	via, err := transport.NewWithContext(ctx, repo.Registry, auth, via, []string{repo.Scope(transport.PullScope)})
 	if err != nil {
@@ -208,7 +208,7 @@ func (r puller) ask(ctx context.Context, auth authn.Authenticator) (*Pulled, err
 		return nil, err
 	}
 	p := &Pulled{Digest: hash.String(), layered: layered{system: r.System, manifest: hash.String()},
-		blobs: &blobs{repo: repo, image: img, all: m.Layers, client: &http.Client{Transport: via, CheckRedirect: checkRedirect}, cache: r.Cache, pause: downloadPause}}
+		blobs: &layerDownloader{repo: repo, image: img, layers: m.Layers, client: &http.Client{Transport: via, CheckRedirect: checkRedirect}, cache: r.Cache, pause: downloadPause}}
 	if p.config, err = img.RawConfigFile(); err != nil {
 		return nil, err
 	}
@@ -223,10 +223,10 @@ func (r puller) ask(ctx context.Context, auth authn.Authenticator) (*Pulled, err
 func (r puller) find(opts ...remote.Option) (v1.Image, error) {
 	if r.Have != "" {
 		switch head, err := remote.Head(r.ref, opts...); {
-		case err == nil && r.isKnown(head.Digest.String()):
-			r.noteLookup(head.Digest.String(), r.Have)
+		case err == nil && r.isUnchanged(head.Digest.String()):
+			r.recordLookup(head.Digest.String(), r.Have)
 			return nil, ErrUnchanged
-		case errors.Is(err, errComeLater), errors.Is(refusal(err), errRefused): // other errors may be those of HEAD alone
+		case errors.Is(err, errRetryLater), errors.Is(refusal(err), errRefused): // other errors may be those of HEAD alone
 			return nil, err
 		}
 	}
@@ -240,7 +240,7 @@ func (r puller) find(opts ...remote.Option) (v1.Image, error) {
 	}
 	digest, err := img.Digest()
 	if err == nil {
-		r.noteLookup(named.Digest.String(), digest.String())
+		r.recordLookup(named.Digest.String(), digest.String())
 	}
 	return img, err
 }

@@ -10,22 +10,22 @@ import (
 	"github.com/isonomia-mesh/isonomia/internal/wait"
 )
 
-// errComeLater ends all tries: another one would be too early.
-var errComeLater = errors.New("the registry asks to retry later")
+// errRetryLater ends all attempts at a download, because the registry has asked for a longer pause than the caller can wait.
+var errRetryLater = errors.New("the registry asks to retry later")
 
-// statusError is the HTTP status with which it has asked.
+// statusError is the HTTP status code of a response that asked to retry later.
 type statusError int
 
 func (s statusError) Error() string { return fmt.Sprintf("%d %s", int(s), http.StatusText(int(s))) }
 
-// obedient repeats a request when its answer's Retry-After says, unless the waits add up to more than patience.
-type obedient struct {
+// retryAfterTransport repeats a request after the delay in the response's Retry-After header, unless the delays add up to more than maxWait.
+type retryAfterTransport struct {
 	http.RoundTripper
-	patience time.Duration
+	maxWait time.Duration
 }
 
-func (o obedient) RoundTrip(req *http.Request) (*http.Response, error) {
-	for left := o.patience; ; {
+func (o retryAfterTransport) RoundTrip(req *http.Request) (*http.Response, error) {
+	for left := o.maxWait; ; {
 		resp, err := o.RoundTripper.RoundTrip(req)
 		if err != nil {
 			return nil, err
@@ -35,8 +35,8 @@ func (o obedient) RoundTrip(req *http.Request) (*http.Response, error) {
 			return resp, nil
 		}
 		resp.Body.Close()
-		if left -= pause; left < 0 || req.ContentLength != 0 { // a body has been used up
-			return nil, fmt.Errorf("%w, in %s (%w)", errComeLater, pause.Round(time.Second), statusError(resp.StatusCode))
+		if left -= pause; left < 0 || req.ContentLength != 0 { // a request with a body cannot be repeated, because the body was consumed
+			return nil, fmt.Errorf("%w, in %s (%w)", errRetryLater, pause.Round(time.Second), statusError(resp.StatusCode))
 		}
 		wait.For(req.Context(), pause)
 		if err := req.Context().Err(); err != nil {
@@ -45,7 +45,7 @@ func (o obedient) RoundTrip(req *http.Request) (*http.Response, error) {
 	}
 }
 
-// retryAfter returns how long a busy server wants to be left alone, if it says so (RFC 9110, section 10.2.3).
+// retryAfter returns the delay that a busy server requests in Retry-After, or 0 (RFC 9110, section 10.2.3).
 func retryAfter(resp *http.Response, now time.Time) time.Duration {
 	if resp.StatusCode != http.StatusTooManyRequests && resp.StatusCode != http.StatusServiceUnavailable {
 		return 0
@@ -57,6 +57,6 @@ func retryAfter(resp *http.Response, now time.Time) time.Duration {
 		}
 		return then.Sub(now)
 	}
-	seconds, _ := strconv.ParseUint(text, 10, 32) // 0 if it is no number, and the largest if it is too large
+	seconds, _ := strconv.ParseUint(text, 10, 32) // gives 0 for an invalid number, and the maximum on overflow
 	return time.Duration(seconds) * time.Second
 }

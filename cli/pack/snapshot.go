@@ -16,11 +16,11 @@ import (
 )
 
 const (
-	holeSize = 4 << 10 // the usual block of a file system
-	readSize = 256 << 10
+	sparseBlockSize = 4 << 10 // the usual file system block size; zero blocks of this size become holes
+	readBufferSize  = 256 << 10
 )
 
-// Snapshot is UnpackSnapshot, but it returns an error at the end if anything had to be left out.
+// Snapshot is like UnpackSnapshot, but returns an error at the end if any entry had to be skipped.
 func Snapshot(r io.Reader, dir string) error {
 	var first string
 	err := UnpackSnapshot(r, dir, func(note string) { first = cmp.Or(first, note) })
@@ -30,18 +30,18 @@ func Snapshot(r io.Reader, dir string) error {
 	return err
 }
 
-// UnpackSnapshot unpacks the tar archive of a snapshot into dir. If the caller is root, the files get their original owners.
-// These are the operator's own data, so it has no limits, and takes named pipes and holes too. Files get no set-id bits and no ACLs.
-// What the file system of dir cannot hold is left out, and warn hears of it.
+// UnpackSnapshot unpacks a snapshot's tar archive into dir. If the caller is root, files get their original owners. The data is the operator's own,
+// so there are no size limits, and named pipes and sparse files are restored. Set-id bits and ACLs of files are not. Entries that dir's file system
+// cannot store are skipped, and reported to warn.
 func UnpackSnapshot(r io.Reader, dir string, warn func(string)) error {
 	top, err := os.OpenRoot(dir)
 	if err != nil {
 		return err
 	}
-	u := &snapshotUnpacker{way: []openDir{{Root: top, name: "."}}, owners: os.Geteuid() == 0, block: make([]byte, readSize), warn: warn}
+	u := &snapshotUnpacker{openDirs: []openDir{{Root: top, name: "."}}, owners: os.Geteuid() == 0, block: make([]byte, readBufferSize), warn: warn}
 	defer func() {
-		for _, d := range u.way {
-			_ = d.Close() // nothing is written through it
+		for _, d := range u.openDirs {
+			_ = d.Close() // a directory handle has no unwritten data to lose
 		}
 	}()
 	for t := tar.NewReader(r); ; {
@@ -59,96 +59,96 @@ func UnpackSnapshot(r io.Reader, dir string, warn func(string)) error {
 }
 
 type snapshotUnpacker struct {
-	way    []openDir // from the top to the directory of the last entry. Each path would otherwise be resolved anew
-	dirs   []entry   // their modes and times come last: they may be read-only
-	owners bool
-	block  []byte
-	warn   func(string)
+	openDirs []openDir // open handles from the root to the last entry's directory, to avoid resolving each path again
+	dirs     []entry   // directories whose modes and times are set last, because they may be read-only
+	owners   bool
+	block    []byte
+	warn     func(string)
 
 	warnedOfMetadata bool
 }
 
 type openDir struct {
 	*os.Root
-	name string // from the top
+	name string // relative to the root
 }
 
-// enter opens a directory, and makes it if the archive has not.
-func (u *snapshotUnpacker) enter(name string) (*os.Root, error) {
+// enterDir returns a handle for a directory, and creates the directory if the archive had no entry for it.
+func (u *snapshotUnpacker) enterDir(name string) (*os.Root, error) {
 	for {
-		last := u.way[len(u.way)-1]
+		last := u.openDirs[len(u.openDirs)-1]
 		if last.name == name {
 			return last.Root, nil
 		}
 		rest, isBelow := strings.CutPrefix(name, last.name+"/")
 		if !isBelow && last.name != "." {
-			u.way = u.way[:len(u.way)-1]
+			u.openDirs = u.openDirs[:len(u.openDirs)-1]
 			_ = last.Close()
 			continue
 		}
 		next, _, _ := strings.Cut(rest, "/")
-		if err := last.Mkdir(next, 0o755); isMachineFault(err) { // mostly it exists; other errors come again
+		if err := last.Mkdir(next, 0o755); isMachineFault(err) { // usually the directory exists; OpenRoot reports any other error
 			return nil, err
 		}
 		sub, err := last.OpenRoot(next)
 		if err != nil {
 			return nil, err
 		}
-		u.way = append(u.way, openDir{sub, path.Join(last.name, next)})
+		u.openDirs = append(u.openDirs, openDir{sub, path.Join(last.name, next)})
 	}
 }
 
 func (u *snapshotUnpacker) add(h *tar.Header, content io.Reader) error {
 	e := entry{name: clean(h.Name), mode: h.FileInfo().Mode().Perm(), time: h.ModTime, uid: h.Uid, gid: h.Gid}
-	dir, err := u.enter(path.Dir(e.name))
+	dir, err := u.enterDir(path.Dir(e.name))
 	if err != nil {
-		return u.leaveOut(e, err)
+		return u.skipWithWarning(e, err)
 	}
 	name := path.Base(e.name)
 	switch h.Typeflag {
 	case tar.TypeDir:
 		if err := dir.MkdirAll(name, 0o700); err != nil {
-			return u.leaveOut(e, err)
+			return u.skipWithWarning(e, err)
 		}
 		e.mode |= h.FileInfo().Mode() & (fs.ModeSetgid | fs.ModeSticky)
 		u.dirs = append(u.dirs, e)
 		setAttributes(dir, name, h.PAXRecords)
 		return nil
 	case tar.TypeLink:
-		return u.leaveOut(e, u.way[0].Link(clean(h.Linkname), e.name))
+		return u.skipWithWarning(e, u.openDirs[0].Link(clean(h.Linkname), e.name))
 	case tar.TypeSymlink:
 		if err := dir.Symlink(h.Linkname, name); err != nil {
-			return u.leaveOut(e, err)
+			return u.skipWithWarning(e, err)
 		}
-		return u.doWithoutMetadata(e, u.setOwner(dir, e))
+		return u.tolerateMetadataError(e, u.setOwner(dir, e))
 	case tar.TypeFifo:
 		if err := makePipe(dir, name); err != nil {
-			return u.leaveOut(e, err)
+			return u.skipWithWarning(e, err)
 		}
 	case tar.TypeReg:
 		f, err := dir.OpenFile(name, os.O_CREATE|os.O_EXCL|os.O_WRONLY, 0o600)
 		if err != nil {
-			return u.leaveOut(e, err)
+			return u.skipWithWarning(e, err)
 		}
-		if err := u.write(f, content); err != nil {
+		if err := u.writeSparse(f, content); err != nil {
 			return err
 		}
 		setAttributes(dir, name, h.PAXRecords)
 	default:
-		return u.leaveOut(e, errors.New("not a file, a directory, a link or a named pipe"))
+		return u.skipWithWarning(e, errors.New("not a file, a directory, a link or a named pipe"))
 	}
 	return u.setMetadata(dir, e)
 }
 
-// isMachineFault reports whether an error has nothing to do with the entry, so that the result would be incomplete by chance.
+// isMachineFault reports whether an error, such as a full disk, comes from the machine rather than the entry, and so must stop the unpacking.
 func isMachineFault(err error) bool {
 	errno, _ := errors.AsType[syscall.Errno](err)
 	return slices.Contains([]syscall.Errno{syscall.ENOSPC, syscall.EDQUOT, syscall.EIO, syscall.EROFS, syscall.ESTALE, syscall.ENOTCONN,
 		syscall.ETIMEDOUT, syscall.EMFILE, syscall.ENFILE, syscall.ENOMEM}, errno)
 }
 
-// leaveOut turns the failure to create an entry into a warning. Many file systems lack links or pipes, or refuse some names.
-func (u *snapshotUnpacker) leaveOut(e entry, err error) error {
+// skipWithWarning turns a failure to create an entry into a warning, because many file systems lack links or pipes, or reject some names.
+func (u *snapshotUnpacker) skipWithWarning(e entry, err error) error {
 	if err == nil || isMachineFault(err) {
 		return err
 	}
@@ -156,8 +156,8 @@ func (u *snapshotUnpacker) leaveOut(e entry, err error) error {
 	return nil
 }
 
-// doWithoutMetadata warns only once, because a file system without owners or modes refuses them for every file.
-func (u *snapshotUnpacker) doWithoutMetadata(e entry, err error) error {
+// tolerateMetadataError turns a failure to set an owner, mode or time into a warning, but only once, since it usually affects every file.
+func (u *snapshotUnpacker) tolerateMetadataError(e entry, err error) error {
 	if err == nil || isMachineFault(err) {
 		return err
 	}
@@ -170,11 +170,11 @@ func (u *snapshotUnpacker) doWithoutMetadata(e entry, err error) error {
 
 func (u *snapshotUnpacker) finish() error {
 	for _, e := range slices.Backward(u.dirs) {
-		dir, err := u.enter(path.Dir(e.name))
+		dir, err := u.enterDir(path.Dir(e.name))
 		if err == nil {
 			err = u.setMetadata(dir, e)
 		}
-		if err := u.doWithoutMetadata(e, err); err != nil {
+		if err := u.tolerateMetadataError(e, err); err != nil {
 			return fmt.Errorf("%.300s: %w", e.name, err)
 		}
 	}
@@ -190,23 +190,23 @@ func (u *snapshotUnpacker) setOwner(dir *os.Root, e entry) error {
 
 func (u *snapshotUnpacker) setMetadata(dir *os.Root, e entry) error {
 	name := path.Base(e.name)
-	if err := u.doWithoutMetadata(e, u.setOwner(dir, e)); err != nil {
+	if err := u.tolerateMetadataError(e, u.setOwner(dir, e)); err != nil {
 		return err
 	}
-	if err := u.doWithoutMetadata(e, dir.Chtimes(name, e.time, e.time)); err != nil {
+	if err := u.tolerateMetadataError(e, dir.Chtimes(name, e.time, e.time)); err != nil {
 		return err
 	}
-	return u.doWithoutMetadata(e, dir.Chmod(name, e.mode))
+	return u.tolerateMetadataError(e, dir.Chmod(name, e.mode))
 }
 
-var zeros [holeSize]byte
+var zeroBlock [sparseBlockSize]byte
 
-// write leaves out blocks of zeros, because an archive has those where the snapshot has holes. It closes the file.
-func (u *snapshotUnpacker) write(f *os.File, content io.Reader) (err error) {
+// writeSparse copies content to f, and closes f. It skips blocks of zeros, which is how an archive represents the snapshot's holes.
+func (u *snapshotUnpacker) writeSparse(f *os.File, content io.Reader) (err error) {
 	defer func() { err = errors.Join(err, f.Close()) }()
 	var size, written int64
 	for {
-		n, err := fill(u.block, content)
+		n, err := readFullOrEOF(u.block, content)
 		switch {
 		case err != nil:
 			return err
@@ -223,16 +223,16 @@ func (u *snapshotUnpacker) write(f *os.File, content io.Reader) (err error) {
 			if length > 0 {
 				written = size + int64(at+length)
 			}
-			at += length + holeSize
+			at += length + sparseBlockSize
 		}
 		size += int64(n)
 	}
 }
 
-// dataLength returns the bytes before the first whole block of zeros.
+// dataLength returns the number of bytes in b before the first whole block of zeros.
 func dataLength(b []byte) (n int) {
-	for block := range slices.Chunk(b, holeSize) {
-		if bytes.Equal(block, zeros[:]) {
+	for block := range slices.Chunk(b, sparseBlockSize) {
+		if bytes.Equal(block, zeroBlock[:]) {
 			break
 		}
 		n += len(block)
@@ -240,8 +240,8 @@ func dataLength(b []byte) (n int) {
 	return n
 }
 
-// fill reads until b is full or r has ended. Unlike io.ReadFull, it tells the end of a file from an archive that was cut.
-func fill(b []byte, r io.Reader) (n int, err error) {
+// readFullOrEOF reads until b is full or r ends. Unlike io.ReadFull, it distinguishes the end of a file from a truncated archive.
+func readFullOrEOF(b []byte, r io.Reader) (n int, err error) {
 	for n < len(b) && err == nil {
 		var more int
 		more, err = r.Read(b[n:])

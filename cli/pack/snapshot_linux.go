@@ -16,13 +16,13 @@ func makePipe(in *os.Root, name string) error {
 	return syscall.Mknodat(int(dir.Fd()), name, syscall.S_IFIFO|0o600, 0)
 }
 
-// userAttributes begins the PAX records of the extended attributes that grant no rights.
-const userAttributes = "SCHILY.xattr.user."
+// userXattrPrefix begins the PAX record names of user extended attributes, which grant no privileges.
+const userXattrPrefix = "SCHILY.xattr.user."
 
-// setAttributes gives a file or a directory its extended attributes, as far as the file system takes them.
+// setAttributes sets the user extended attributes of a file or directory, ignoring those that the file system rejects.
 func setAttributes(in *os.Root, name string, records map[string]string) {
 	for record, value := range records {
-		attribute, isUsers := strings.CutPrefix(record, userAttributes)
+		attribute, isUsers := strings.CutPrefix(record, userXattrPrefix)
 		if !isUsers {
 			continue
 		}

@@ -14,6 +14,8 @@ import (
 	"github.com/google/go-containerregistry/pkg/registry"
 	"github.com/google/go-containerregistry/pkg/v1/random"
 	"github.com/google/go-containerregistry/pkg/v1/remote"
+
+	"github.com/isonomia-mesh/isonomia/internal/testkit"
 )
 
 func TestRegistriesAreSpared(t *testing.T) {
@@ -37,9 +39,7 @@ func TestRegistriesAreSpared(t *testing.T) {
 	for range 2 { // the tag moves
 		ref, _ := name.ParseReference(at)
 		index, _ := random.Index(10, 1, 2)
-		if err := remote.WriteIndex(ref, index); err != nil {
-			t.Fatal(err)
-		}
+		testkit.Check(t, remote.WriteIndex(ref, index))
 		p, err := PullWith(t.Context(), at, opts)
 		if err != nil || p.Digest == opts.Have || LookedUp(opts.Tags, at, p.Digest).IsZero() {
 			t.Fatalf("the new image is not noted: %v", err)

@@ -16,13 +16,13 @@ import (
 	"github.com/isonomia-mesh/isonomia/node/api"
 )
 
-const checksAtOnce = 4
+const maxParallelUpdateChecks = 4
 
-// Describe returns what people want to know of the image. name is its name in a registry, or "".
+// Describe returns the image's digest, version and creation time, for display. name is its name in a registry, or "".
 func (o *Original) Describe(name string) api.ImageVersion {
 	version := api.ImageVersion{Name: name, Digest: o.manifest}
 	file, err := v1.ParseConfigFile(bytes.NewReader(o.config))
-	if err != nil { // Config reports that
+	if err != nil { // Config reports an invalid configuration
 		return version
 	}
 	version.Version = image.DeclaredVersion(image.ParseName(name), file.Config.Env, file.Config.Labels)
@@ -33,13 +33,13 @@ func (o *Original) Describe(name string) api.ImageVersion {
 	return version
 }
 
-// CheckUpdates asks the registries of deployed images for newer ones, and fills in the Update of each row that has a name. It
-// downloads no layer, and sets opts.System and opts.Have itself.
+// CheckUpdates asks the registries whether deployed images have newer versions, and sets Update in each row that has an image name. It downloads no
+// layers, and sets opts.System and opts.Have itself.
 func CheckUpdates(ctx context.Context, images []api.ServiceImage, opts PullOptions) {
 	type question struct{ name, platform, digest string }
-	answers := map[question]*api.ImageUpdate{} // services often share an image
+	answers := map[question]*api.ImageUpdate{} // check each image once, because services often share one
 	var group errgroup.Group
-	group.SetLimit(checksAtOnce)
+	group.SetLimit(maxParallelUpdateChecks)
 	for i, row := range images {
 		q := question{row.Name, row.Platform, row.Digest}
 		if answers[q] == nil && row.Name != "" {
@@ -52,12 +52,12 @@ func CheckUpdates(ctx context.Context, images []api.ServiceImage, opts PullOptio
 		}
 		images[i].Update = answers[q]
 	}
-	_ = group.Wait() // each answer has its own error
+	_ = group.Wait() // errors are recorded in each answer instead
 }
 
 func checkUpdate(ctx context.Context, row api.ServiceImage, opts PullOptions) (update api.ImageUpdate) {
 	name := image.ParseName(row.Name)
-	if name.Tag == "" { // only a digest, which never moves
+	if name.Tag == "" { // the image is pinned by digest, so it cannot change
 		return update
 	}
 	var tags []string
@@ -88,7 +88,7 @@ func (r puller) transport() http.RoundTripper {
 		DialContext: (&net.Dialer{Timeout: answerWithin, Control: refuseLinkLocal}).DialContext}
 }
 
-// refuseLinkLocal keeps the name of an image, or a registry's redirect, from leading a node to its cloud's metadata service.
+// refuseLinkLocal rejects link-local addresses, so that an image name or a redirect cannot make a node contact its cloud's metadata service.
 func refuseLinkLocal(_, address string, _ syscall.RawConn) error {
 	to, err := netip.ParseAddrPort(address)
 	if err != nil || to.Addr().Unmap().IsLinkLocalUnicast() {

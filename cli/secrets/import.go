@@ -13,7 +13,7 @@ import (
 	"github.com/isonomia-mesh/isonomia/node/api"
 )
 
-func importFile(c Console) *cobra.Command {
+func newImportCommand(c Console) *cobra.Command {
 	var req api.SecretsRequest
 	cmd := &cobra.Command{
 		Use:   "import [FILE]",
@@ -28,7 +28,7 @@ func importFile(c Console) *cobra.Command {
 		RunE: func(cmd *cobra.Command, args []string) error {
 			text, err := readEnvFile(cmd.InOrStdin(), args)
 			if err == nil {
-				req.Values, err = c.valuesOf(text)
+				req.Values, err = c.parseSecretValues(text)
 			}
 			if err != nil {
 				return &api.Error{Code: api.CodeUsage, Message: "no secret was set: " + err.Error()}
@@ -69,7 +69,7 @@ func readEnvFile(from io.Reader, args []string) ([]byte, error) {
 	return text, err
 }
 
-func (c Console) valuesOf(text []byte) (map[string][]byte, error) {
+func (c Console) parseSecretValues(text []byte) (map[string][]byte, error) {
 	env, err := compose.ParseSecrets(text)
 	if err != nil {
 		return nil, err

@@ -44,7 +44,7 @@ func Command(c Console) *cobra.Command {
 			return &api.Error{Code: api.CodeUsage, Message: "secret needs a subcommand: set, import, list, show, history or remove", Hint: "see isonomia secret --help"}
 		},
 	}
-	cmd.AddCommand(set(c), importFile(c), list(c), show(c), history(c), remove(c))
+	cmd.AddCommand(set(c), newImportCommand(c), list(c), show(c), history(c), remove(c))
 	return cmd
 }
 

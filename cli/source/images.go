@@ -32,7 +32,7 @@ func ImageNotes(svc *config.Service, said image.Config) (notes []string) {
 	if svc.Type == types.Job {
 		return nil
 	}
-	notes = append(notes, volumeNotes(svc, said)...)
+	notes = append(notes, volumeWarnings(svc, said)...)
 	if len(said.Ports) > 0 && len(svc.Ports) == 0 && !svc.IsContainer() { // its system reaches every port of a container
 		number, _, _ := strings.Cut(said.Ports[0], "/")
 		notes = append(notes, fmt.Sprintf("no client can connect to service %s, although its image listens on port %s: add port \"main\" { to = %s } to give the service an address", svc.Name, number, number))

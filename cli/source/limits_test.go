@@ -5,6 +5,8 @@ import (
 	"path/filepath"
 	"strings"
 	"testing"
+
+	"github.com/isonomia-mesh/isonomia/internal/testkit"
 )
 
 func TestLargeFilesAreRefusedWithTheirLimit(t *testing.T) {
@@ -21,9 +23,7 @@ func TestLargeFilesAreRefusedWithTheirLimit(t *testing.T) {
 		{format, strings.Repeat(" ", 4<<20+1), "the limit is 4194304"},
 		{format, "a = " + strings.Repeat("[", 1<<20), "40 levels"},
 	} {
-		if err := os.WriteFile(path, []byte(x.text), 0o600); err != nil {
-			t.Fatal(err)
-		}
+		testkit.Check(t, os.WriteFile(path, []byte(x.text), 0o600))
 		if err := x.read(); err == nil || !strings.Contains(err.Error(), x.says) {
 			t.Errorf("got %v, want %s", err, x.says)
 		}

@@ -8,14 +8,14 @@ import (
 	"github.com/isonomia-mesh/isonomia/model/state"
 )
 
-// System returns the system that the model in dir names; "" if there is no model, or it names none. A model that has
-// mistakes or lacks values still has its system, if that is written out. Otherwise known is false.
+// System returns the system that the model in dir names, or "" if there is no model or it names none. If the model has errors or lacks values, the
+// name is still found when it is a literal; otherwise known is false.
 func System(dir string, getenv func(string) string) (name string, known bool) {
 	src, err := Read(dir)
 	if len(src.Files) == 0 {
 		return "", true
 	}
-	name, known = writtenSystem(src)
+	name, known = findLiteralSystemName(src)
 	if err == nil && AddValues(src, nil, getenv) == nil {
 		if m, _ := config.Parse(src, Known(dir, src)); m != nil {
 			return m.System, true
@@ -24,8 +24,8 @@ func System(dir string, getenv func(string) string) (name string, known bool) {
 	return name, known
 }
 
-// writtenSystem looks for the attribute without the parser. Files with values override the model.
-func writtenSystem(src state.Source) (name string, known bool) {
+// findLiteralSystemName searches the files' text for the system attribute, without the parser. Variable files override the model.
+func findLiteralSystemName(src state.Source) (name string, known bool) {
 	attribute := regexp.MustCompile(`(?m)^system[ \t]*=[ \t]*(?:"([^"\n]*)")?`)
 	found := false
 	for _, counts := range []func(string) bool{config.IsModelFile, config.IsAutoVarsFile} {

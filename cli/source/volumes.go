@@ -9,8 +9,8 @@ import (
 	"github.com/isonomia-mesh/isonomia/model/image"
 )
 
-// volumeNotes warns of data that no snapshot has, and of a state block that has no data.
-func volumeNotes(svc *config.Service, said image.Config) []string {
+// volumeWarnings warns if a service's image has volumes that get no snapshots, or if its state block covers none of its data.
+func volumeWarnings(svc *config.Service, said image.Config) []string {
 	if svc.Run == nil || svc.Replicates() {
 		return nil
 	}

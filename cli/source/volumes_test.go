@@ -25,7 +25,7 @@ func TestVolumeNotes(t *testing.T) {
 		{nil, with(state.Bind{At: "/a", Own: "a"}), "", "add state {}"},
 		{nil, with(state.Bind{At: "/a", Shared: "a"}), "/a", ""},
 	} {
-		got := strings.Join(volumeNotes(&config.Service{State: c.policy, Run: &config.Run{Launch: c.launch}}, image.Config{Volumes: strings.Fields(c.declared)}), "")
+		got := strings.Join(volumeWarnings(&config.Service{State: c.policy, Run: &config.Run{Launch: c.launch}}, image.Config{Volumes: strings.Fields(c.declared)}), "")
 		if !strings.Contains(got, c.want) || c.want == "" && got != "" {
 			t.Errorf("%+v: %q", c, got)
 		}

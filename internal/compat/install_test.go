@@ -26,13 +26,9 @@ func (f trackedFile) Open() (io.ReadCloser, error) { return os.Open(filepath.Joi
 func TestModuleCanBeInstalled(t *testing.T) {
 	t.Parallel()
 	text, err := os.ReadFile(filepath.Join(present, "go.mod"))
-	if err != nil {
-		t.Fatal(err)
-	}
+	testkit.Check(t, err)
 	file, err := modfile.Parse("go.mod", text, nil)
-	if err != nil {
-		t.Fatal(err)
-	}
+	testkit.Check(t, err)
 	if len(file.Exclude)+len(file.Replace) > 0 {
 		t.Error("go install refuses a go.mod with exclude or replace")
 	}

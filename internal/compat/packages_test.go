@@ -18,9 +18,7 @@ import (
 func onMachine(t *testing.T, dir, script string, args ...string) {
 	t.Helper()
 	testdata, err := filepath.Abs("testdata")
-	if err != nil {
-		t.Fatal(err)
-	}
+	testkit.Check(t, err)
 	said, err := testkit.Systemd(t, fmt.Sprintf("cd %q && TESTDATA=%q bash %q %s && echo PASSED",
 		dir, testdata, filepath.Join(testdata, "systemd", script), strings.Join(args, " ")))
 	if err != nil || !strings.HasSuffix(said, "PASSED\n") {
@@ -54,9 +52,7 @@ func TestVersionsSort(t *testing.T) {
 	t.Parallel()
 	testkit.NeedPrograms(t, "dpkg")
 	script, err := filepath.Abs(filepath.Join(present, "internal/packaging/version"))
-	if err != nil {
-		t.Fatal(err)
-	}
+	testkit.Check(t, err)
 	const history = `git init -q
 commit() { git -c user.name=test -c user.email=test@example.com commit -q --allow-empty -m change; "$0"; }
 tag() { git tag "$1"; "$0"; }

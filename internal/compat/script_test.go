@@ -53,9 +53,7 @@ type step struct {
 func script(t *testing.T, r release.Release) (steps []step) {
 	t.Helper()
 	text, err := os.ReadFile("testdata/script")
-	if err != nil {
-		t.Fatal(err)
-	}
+	testkit.Check(t, err)
 	for line := range strings.Lines(string(text)) {
 		if words := strings.Fields(line); len(words) > 2 && isFor(r, words[0]) {
 			steps = append(steps, step{words[1], words[2:]})
@@ -76,9 +74,7 @@ func isFor(r release.Release, column string) bool {
 func play(t *testing.T, command, agent string, steps []step) (printed []string) {
 	t.Helper()
 	dir := testkit.OpenDir(t)
-	if err := os.CopyFS(dir, os.DirFS("testdata/models")); err != nil {
-		t.Fatal(err)
-	}
+	testkit.Check(t, os.CopyFS(dir, os.DirFS("testdata/models")))
 	node := startNode(t, agent)
 	for i, s := range steps {
 		var out string
@@ -122,9 +118,7 @@ func startNode(t *testing.T, program string) string {
 			t.Logf("%s: %v\n%s", program, err, &log)
 		}
 	})
-	if err := agent.Start(); err != nil {
-		t.Fatal(err)
-	}
+	testkit.Check(t, agent.Start())
 	testkit.Await(t, time.Minute, "a leader", func() string {
 		out, err := exec.CommandContext(ctx, program, "members", "--json", "--node", socket).Output()
 		if strings.Contains(string(out), `"leader"`) {

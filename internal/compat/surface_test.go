@@ -2,7 +2,6 @@ package compat
 
 import (
 	"encoding/json"
-	"errors"
 	"os"
 	"os/exec"
 	"path/filepath"
@@ -10,6 +9,7 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/isonomia-mesh/isonomia/internal/testkit"
 	"github.com/isonomia-mesh/isonomia/internal/testkit/release"
 )
 
@@ -46,9 +46,7 @@ func surface(t *testing.T, tree string) []string {
 	overlay := filepath.Join(t.TempDir(), "overlay.json")
 	file, unknown := filepath.Abs("testdata/surface.go")
 	text, err := json.Marshal(map[string]any{"Replace": map[string]string{"cli/zz_surface.go": file}})
-	if err := errors.Join(unknown, err, os.WriteFile(overlay, text, 0o600)); err != nil {
-		t.Fatal(err)
-	}
+	testkit.Check(t, unknown, err, os.WriteFile(overlay, text, 0o600))
 	return strings.Split(run(t, tree, nil, "go", "run", "-trimpath", "-overlay", overlay, "."), "\n")
 }
 

@@ -11,15 +11,14 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/isonomia-mesh/isonomia/internal/testkit"
 	"github.com/isonomia-mesh/isonomia/model/types"
 )
 
 // sample returns a file that the real program has written. The modules' tests load fresh ones.
 func sample(t testing.TB, name string) string {
 	b, err := os.ReadFile("testdata/" + name)
-	if err != nil {
-		t.Fatal(err)
-	}
+	testkit.Check(t, err)
 	return string(b)
 }
 

@@ -9,13 +9,13 @@ import (
 	"strings"
 	"testing"
 	"testing/iotest"
+
+	"github.com/isonomia-mesh/isonomia/internal/testkit"
 )
 
 func rootOf(t *testing.T, dir string) *os.Root {
 	root, err := os.OpenRoot(dir)
-	if err != nil {
-		t.Fatal(err)
-	}
+	testkit.Check(t, err)
 	t.Cleanup(func() { root.Close() })
 	return root
 }
@@ -35,9 +35,7 @@ func TestAddShowsNoPartialFile(t *testing.T) {
 			t.Fatalf("a crash would leave %s", got)
 		}
 	}))
-	if err := Add(watched, rootOf(t, dir)); err != nil {
-		t.Fatal(err)
-	}
+	testkit.Check(t, Add(watched, rootOf(t, dir)))
 	if info, err := os.Stat(dir + "/d/file"); err != nil || info.Mode() != 0o755 || info.ModTime().Unix() != 0 {
 		t.Errorf("%+v, %v", info, err)
 	}
@@ -56,9 +54,7 @@ func TestAddReplacesNothing(t *testing.T) {
 	named := func(text string) error {
 		return addNamed(root, "f", &tar.Header{Name: "f", Mode: 0o600}, strings.NewReader(text))
 	}
-	if err := named("first"); err != nil {
-		t.Fatal(err)
-	}
+	testkit.Check(t, named("first"))
 	for i, err := range []error{named("second"), Add(archive("f"), root), Add(archive("f/"), root)} {
 		if !errors.Is(err, fs.ErrExist) || list(dir, "") != "f:first" {
 			t.Errorf("%d: %s, %v", i, list(dir, ""), err)

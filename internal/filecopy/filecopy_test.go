@@ -8,6 +8,8 @@ import (
 	"os"
 	"strings"
 	"testing"
+
+	"github.com/isonomia-mesh/isonomia/internal/testkit"
 )
 
 // archive has an entry for each word: "dir/", "file", "link>target" or "hard=target". A file has its own name as content.
@@ -34,9 +36,7 @@ func quiet(string) {}
 
 func dirWith(t *testing.T, words string) string {
 	dir := t.TempDir()
-	if err := Unpack(archive(words), At(dir), Contents, quiet); err != nil {
-		t.Fatal(err)
-	}
+	testkit.Check(t, Unpack(archive(words), At(dir), Contents, quiet))
 	return dir
 }
 

@@ -23,9 +23,7 @@ func write(t *testing.T, dir, text string, names ...string) {
 	for _, name := range names {
 		file := filepath.Join(dir, name)
 		os.MkdirAll(filepath.Dir(file), 0o755)
-		if err := os.WriteFile(file, []byte(text), 0o644); err != nil {
-			t.Fatal(err)
-		}
+		testkit.Check(t, os.WriteFile(file, []byte(text), 0o644))
 	}
 }
 

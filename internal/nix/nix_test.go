@@ -9,6 +9,7 @@ import (
 	"testing"
 
 	"github.com/isonomia-mesh/isonomia/internal/nix/storepath"
+	"github.com/isonomia-mesh/isonomia/internal/testkit"
 )
 
 const (
@@ -31,9 +32,7 @@ func TestLinks(t *testing.T) {
 		other := s.file(path.Join(storepath.Dir, lib))
 		made := errors.Join(os.MkdirAll(s.file(app), 0o755), os.MkdirAll(other+"/sub/deep", 0o755), os.Symlink("sub/deep", other+"/alias"), os.Symlink(target, s.file(app+"/link")))
 		d, err := s.list(app, false)
-		if err := errors.Join(made, err); err != nil {
-			t.Fatal(err)
-		}
+		testkit.Check(t, made, err)
 		if got, err := d.Readlink("link"); got != want.inClosure {
 			t.Errorf("%s becomes %s, %v", target, got, err)
 		}

@@ -10,6 +10,8 @@ import (
 	"path/filepath"
 	"slices"
 	"testing"
+
+	"github.com/isonomia-mesh/isonomia/internal/testkit"
 )
 
 func idOf(n int) ID { return sha256.Sum256(fmt.Append(nil, n)) }
@@ -71,9 +73,7 @@ func TestPagesStayInMemoryWhileTheDiskTakesNone(t *testing.T) {
 	}
 	fill()
 	without := len(l.file.frames)
-	if err := os.Mkdir(dir, 0o700); err != nil {
-		t.Fatal(err)
-	}
+	testkit.Check(t, os.Mkdir(dir, 0o700))
 	fill()
 	for offset, want := range texts {
 		if got, err := l.At(offset); err != nil || !bytes.Equal(got, want) {

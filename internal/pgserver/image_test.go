@@ -9,6 +9,7 @@ import (
 	"testing/fstest"
 
 	"github.com/isonomia-mesh/isonomia/activate/process"
+	"github.com/isonomia-mesh/isonomia/internal/testkit"
 )
 
 func TestOnlyTrustInTheOwnMachineIsDropped(t *testing.T) {
@@ -27,9 +28,7 @@ func TestDataInAVolume(t *testing.T) {
 		"a symbolic link in its place": {".real/docker/PG_VERSION": {}, "18": {Mode: fs.ModeSymlink, Data: []byte(".real")}},
 	} {
 		dir := t.TempDir()
-		if err := os.CopyFS(dir, files); err != nil {
-			t.Fatal(err)
-		}
+		testkit.Check(t, os.CopyFS(dir, files))
 		if got := fmt.Sprintln(s.dataIn(dir)); !strings.Contains(got, want) {
 			t.Errorf("no %q in %s", want, got)
 		}

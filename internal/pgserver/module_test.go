@@ -21,9 +21,7 @@ import (
 func TestCommitRuleIsNeverOlder(t *testing.T) {
 	t.Parallel()
 	s := Server{Layout: Layout(t.TempDir())}
-	if err := s.WriteConfig(nil); err != nil {
-		t.Fatal(err)
-	}
+	testkit.Check(t, s.WriteConfig(nil))
 	both := state.CommitRule{Nodes: []string{"a", "b"}, Index: 5}
 	for _, c := range []struct {
 		rule    state.CommitRule

@@ -2,7 +2,6 @@ package pgserver
 
 import (
 	"context"
-	"errors"
 	"fmt"
 	"log/slog"
 	"os"
@@ -62,9 +61,7 @@ func newRig(t *testing.T) *rig {
 
 func (r *rig) must(errs ...error) {
 	r.t.Helper()
-	if err := errors.Join(errs...); err != nil {
-		r.t.Fatal(err)
-	}
+	testkit.Check(r.t, errs...)
 }
 
 func (r *rig) refused(err error, want string) {

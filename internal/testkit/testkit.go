@@ -2,14 +2,53 @@
 package testkit
 
 import (
+	"errors"
 	"fmt"
 	"os"
 	"path/filepath"
+	"strings"
 	"testing"
 	"time"
 
 	"golang.org/x/sys/unix"
 )
+
+// Check ends the test if any of the errors is not nil.
+func Check(t testing.TB, errs ...error) {
+	if err := errors.Join(errs...); err != nil {
+		t.Helper()
+		t.Fatal(err)
+	}
+}
+
+// Contains fails the test for each of the parts that the text lacks.
+func Contains(t testing.TB, text string, parts ...string) {
+	t.Helper()
+	for _, part := range parts {
+		if !strings.Contains(text, part) {
+			t.Errorf("does not contain %q:\n%s", part, text)
+		}
+	}
+}
+
+// WriteFiles writes files, given by their paths below dir, with the directories that they need. It returns dir.
+func WriteFiles(t testing.TB, dir string, files map[string]string) string {
+	t.Helper()
+	for name, text := range files {
+		path := filepath.Join(dir, name)
+		Check(t, os.MkdirAll(filepath.Dir(path), 0o755), os.WriteFile(path, []byte(text), 0o644))
+	}
+	return dir
+}
+
+// MountTmpfs mounts a tmpfs with options such as "size=1m" on dir until the test ends, and returns dir. It needs root.
+func MountTmpfs(t testing.TB, dir, options string) string {
+	t.Helper()
+	NeedNamespaces(t)
+	Check(t, os.NewSyscallError("mount", unix.Mount("tmpfs", dir, "tmpfs", 0, options)))
+	t.Cleanup(func() { _ = unix.Unmount(dir, unix.MNT_DETACH) }) // the test may have unmounted it
+	return dir
+}
 
 // Await polls why until it returns "". After the timeout within, it fails the test with the last reason.
 func Await(t testing.TB, within time.Duration, what string, why func() string) {

@@ -19,12 +19,7 @@ import (
 
 func name(plain []byte) (tree.ID, error) { return tree.PlainName(plain), nil }
 
-func must(t *testing.T, errs ...error) {
-	t.Helper()
-	if err := errors.Join(errs...); err != nil {
-		t.Fatal(err)
-	}
-}
+var must = testkit.Check
 
 func write(dir, rel, text string, mode fs.FileMode) error {
 	path := filepath.Join(dir, rel)

@@ -10,6 +10,7 @@ import (
 	"testing"
 	"testing/fstest"
 
+	"github.com/isonomia-mesh/isonomia/internal/testkit"
 	"github.com/isonomia-mesh/isonomia/node/api"
 )
 
@@ -36,9 +37,7 @@ type answer struct {
 func serve(t *testing.T, node transport) func(request string, headers ...string) answer {
 	t.Helper()
 	l, err := ListenLocal(0)
-	if err != nil {
-		t.Fatal(err)
-	}
+	testkit.Check(t, err)
 	var serving sync.WaitGroup
 	t.Cleanup(serving.Wait)
 	serving.Go(func() {
@@ -57,9 +56,7 @@ func serve(t *testing.T, node transport) func(request string, headers ...string)
 		}
 		req.Host = req.Header.Get("Host")
 		resp, err := http.DefaultClient.Do(req)
-		if err != nil {
-			t.Fatal(err)
-		}
+		testkit.Check(t, err)
 		t.Cleanup(func() { resp.Body.Close() })
 		return answer{resp.StatusCode, resp.Header, resp.Body, resp.Uncompressed}
 	}
@@ -142,9 +139,7 @@ func TestLocalDashboardIsPrivate(t *testing.T) {
 	tokens := map[string]bool{}
 	for range 2 {
 		l, err := ListenLocal(0)
-		if err != nil {
-			t.Fatal(err)
-		}
+		testkit.Check(t, err)
 		address := l.listener.Addr().String()
 		l.listener.Close()
 		if !strings.HasPrefix(address, "127.0.0.1:") || len(l.token) < 20 || tokens[l.token] {

@@ -15,51 +15,49 @@ import (
 )
 
 const (
-	flapAppearances = 3                  // from which a problem counts as flapping
-	owedFor         = 7 * 24 * time.Hour // after which a receiver no longer learns of a resolved alert
-	maxAlertText    = 800                // bytes of a message or a hint
+	flappingThreshold   = 3                  // a problem that has appeared this many times counts as flapping
+	deliveryRetryPeriod = 7 * 24 * time.Hour // how long we keep trying to tell a receiver that an alert is resolved
+	maxAlertTextBytes   = 800                // maximum length of an alert's message or hint, in bytes
 )
 
-// AlertTiming returns the times that hold in a cluster.
+// AlertTiming returns the cluster's alert delays and intervals, or the defaults if the cluster has set none.
 func AlertTiming(s *state.State) state.AlertTiming {
 	return cmp.Or(s.Cluster.AlertTiming, state.AlertTiming{Check: 15 * time.Second, Delay: time.Minute, Group: 30 * time.Second,
 		Repeat: 4 * time.Hour, Resolve: 2 * time.Minute, Flap: 15 * time.Minute, Heartbeat: time.Minute})
 }
 
-// Alerting decides when problems become alerts, and what each receiver is told. All that must outlive a leader is in
-// State.
+// Alerting decides when problems become alerts, and which receivers are notified. Everything that must survive a change of leader is stored in State.
 type Alerting struct {
 	State *state.State
 	Now   time.Time
-	// Watching is since when this node has looked at the problems without a break.
+	// Watching is the time since which this node has been checking for problems without interruption.
 	Watching time.Time
-	// Standby is how long this node leaves news to another one. If it is not 0, the node sends no reminders.
+	// Standby is how long this node waits for another node to send a notification first. If Standby is not 0, this node sends no reminders.
 	Standby time.Duration
 }
 
-// AlertsOf returns an alert without a history for each problem, in their order. Problems that differ only in their
-// messages share one.
+// AlertsOf converts problems to new alerts, in the same order. Problems that differ only in their messages are merged into one alert.
 func AlertsOf(s *state.State, problems []Problem) (alerts []state.Alert) {
 	index := map[string]int{}
 	for _, p := range problems {
 		id := alertID(s, p)
 		if i, ok := index[id]; ok {
-			alerts[i].Message = PlainText(alerts[i].Message+"; "+p.Message, maxAlertText)
+			alerts[i].Message = PlainText(alerts[i].Message+"; "+p.Message, maxAlertTextBytes)
 			continue
 		}
 		index[id] = len(alerts)
 		alerts = append(alerts, state.Alert{ID: id, Code: string(p.Code), Severity: string(p.Severity), System: p.System, Service: p.Service, Node: p.Node,
-			Subject: p.Subject, Message: PlainText(p.Message, maxAlertText), Hint: PlainText(p.Hint, maxAlertText), Started: p.Since})
+			Subject: p.Subject, Message: PlainText(p.Message, maxAlertTextBytes), Hint: PlainText(p.Hint, maxAlertTextBytes), Started: p.Since})
 	}
 	return alerts
 }
 
 func alertID(s *state.State, p Problem) string {
-	return digest(s.Cluster.ID, string(p.Code), p.System, p.Service, p.Node, p.Subject)
+	return hashStrings(s.Cluster.ID, string(p.Code), p.System, p.Service, p.Node, p.Subject)
 }
 
-// CausesOf returns the ids of the causes of alerts, by the ids of their consequences. A cause decides nothing about who is
-// told of an alert, or when: so no filter or silence that holds a cause back can take its consequences with it.
+// CausesOf maps the id of each alert to the id of the alert that caused it. Causes do not affect who is notified or when, so filtering or silencing a
+// cause never suppresses its consequences.
 func CausesOf(s *state.State, problems []Problem) map[string]string {
 	causes := map[string]string{}
 	for _, p := range problems {
@@ -70,7 +68,7 @@ func CausesOf(s *state.State, problems []Problem) map[string]string {
 	return causes
 }
 
-func digest(parts ...string) string {
+func hashStrings(parts ...string) string {
 	sum := sha256.Sum256([]byte(strings.Join(parts, "\x00")))
 	return hex.EncodeToString(sum[:8])
 }
@@ -86,63 +84,62 @@ func PlainText(text string, limit int) string {
 }
 
 // Flapping reports whether the problem of an alert keeps coming back.
-func Flapping(a state.Alert) bool { return a.Appearances >= flapAppearances }
+func Flapping(a state.Alert) bool { return a.Appearances >= flappingThreshold }
 
-// Track returns what one look at the problems changes in State. present comes from AlertsOf, and hidden from Hidden.
+// Track returns the command that updates the alerts in State after one check for problems. present comes from AlertsOf, and hidden from Hidden.
 func (al Alerting) Track(present []state.Alert, hidden func(state.Alert) bool) state.RecordAlerts {
 	change := state.RecordAlerts{Drop: map[string]uint64{}}
 	set := func(old, next state.Alert) {
-		if next = al.route(next); !reflect.DeepEqual(old, next) {
+		if next = al.addPendingDeliveries(next); !reflect.DeepEqual(old, next) {
 			change.Set = append(change.Set, next)
 		}
 	}
-	room, seen := state.MaxAlerts-1-al.State.Alerts.Len(), map[string]bool{} // one place is for HandOver
+	room, seen := state.MaxAlerts-1-al.State.Alerts.Len(), map[string]bool{} // one slot is reserved for the alert that HandOver writes
 	for _, p := range present {
 		old, known := al.State.Alerts.Get(p.ID)
 		if seen[p.ID] = true; !known {
 			room--
 		}
 		if known || room >= 0 {
-			set(old, al.present(old, p))
+			set(old, al.updatePresent(old, p))
 		}
 	}
 	for id, old := range al.State.Alerts.All() {
 		switch {
 		case seen[id]:
-		case !old.Firing() && (room < 0 || al.forgotten(old)):
+		case !old.Firing() && (room < 0 || al.canDelete(old)):
 			change.Drop[id] = old.Revision
 			room++
 		default:
-			set(old, al.absent(old, hidden(old)))
+			set(old, al.updateAbsent(old, hidden(old)))
 		}
 	}
 	return change
 }
 
-// passed reports whether d has passed since t. A time in the future is from the clock of another leader.
-func (al Alerting) passed(t time.Time, d time.Duration) bool {
+// hasElapsed reports whether d has passed since t. If another leader's clock has put t in the future, it counts from al.Watching instead.
+func (al Alerting) hasElapsed(t time.Time, d time.Duration) bool {
 	if t.After(al.Now) {
 		t = al.Watching
 	}
 	return al.Now.Sub(t) >= d
 }
 
-// present advances the alert of a problem that is there. A new message alone changes nothing: messages count restarts
-// and minutes.
-func (al Alerting) present(a, p state.Alert) state.Alert {
+// updatePresent updates the alert a, whose problem p still exists. A changed message alone is ignored, because messages contain running counts.
+func (al Alerting) updatePresent(a, p state.Alert) state.Alert {
 	timing := AlertTiming(al.State)
 	switch {
 	case a.ID == "":
 		a = p
 		a.Appearances, a.First, a.Came, a.Started = 1, al.Now, al.Now, time.Time{}
 	case a.Gone.IsZero() || a.Firing():
-	case al.passed(a.Gone, timing.Flap):
+	case al.hasElapsed(a.Gone, timing.Flap):
 		a.Appearances, a.First, a.Came = 1, al.Now, al.Now
 	default:
 		a.Appearances, a.Came = a.Appearances+1, al.Now
 	}
 	a.Gone = time.Time{}
-	fires := !a.Firing() && (al.passed(a.Came, timing.Delay) || Flapping(a) && al.passed(a.First, timing.Delay))
+	fires := !a.Firing() && (al.hasElapsed(a.Came, timing.Delay) || Flapping(a) && al.hasElapsed(a.First, timing.Delay))
 	if fires {
 		if a.Started = a.Came; p.Started.After(a.Resolved) && p.Started.Before(a.Came) {
 			a.Started = p.Started
@@ -158,8 +155,8 @@ func (al Alerting) present(a, p state.Alert) state.Alert {
 	return a
 }
 
-// absent advances the alert of a problem that is not in the list.
-func (al Alerting) absent(a state.Alert, hidden bool) state.Alert {
+// updateAbsent updates an alert whose problem is no longer listed, and resolves the alert after a delay.
+func (al Alerting) updateAbsent(a state.Alert, hidden bool) state.Alert {
 	if hidden {
 		if a.Firing() {
 			a.Gone = time.Time{}
@@ -174,24 +171,24 @@ func (al Alerting) absent(a state.Alert, hidden bool) state.Alert {
 	if a.Gone.IsZero() {
 		a.Gone = al.Now
 	}
-	if a.Firing() && al.passed(a.Gone, hold) && al.passed(al.Watching, timing.Resolve) {
+	if a.Firing() && al.hasElapsed(a.Gone, hold) && al.hasElapsed(al.Watching, timing.Resolve) {
 		a.Resolved = al.Now
 	}
 	return a
 }
 
-func (al Alerting) forgotten(a state.Alert) bool {
-	return !a.Gone.IsZero() && al.passed(a.Gone, AlertTiming(al.State).Flap) && (len(a.Deliveries) == 0 || al.Now.Sub(a.Gone) > owedFor)
+func (al Alerting) canDelete(a state.Alert) bool {
+	return !a.Gone.IsZero() && al.hasElapsed(a.Gone, AlertTiming(al.State).Flap) && (len(a.Deliveries) == 0 || al.Now.Sub(a.Gone) > deliveryRetryPeriod)
 }
 
-// route notes which receivers are owed a firing alert. That is stored before the first attempt, so whoever may have
-// got the alert also gets its end.
-func (al Alerting) route(a state.Alert) state.Alert {
+// addPendingDeliveries records which receivers must be notified of a firing alert. The record is stored before the first attempt to send, so every
+// receiver that may have got the alert is also told when it is resolved.
+func (al Alerting) addPendingDeliveries(a state.Alert) state.Alert {
 	if !a.Firing() || !a.Gone.IsZero() {
 		return a
 	}
 	for name, r := range al.State.Receivers.All() {
-		if _, noted := a.Deliveries[name]; !noted && r.Kind != state.ReceiverHeartbeat && !r.Muted && wants(r, a) && al.SilenceOf(a) == "" {
+		if _, noted := a.Deliveries[name]; !noted && r.Kind != state.ReceiverHeartbeat && !r.Muted && matchesFilters(r, a) && al.SilenceOf(a) == "" {
 			a = withDelivery(a, name, state.DeliveryOwed)
 		}
 	}
@@ -205,20 +202,20 @@ func withDelivery(a state.Alert, receiver string, d state.Delivery) state.Alert 
 	return a
 }
 
-// wants applies a receiver's filters. A lost quorum concerns every system, because it ends all other alerts.
-func wants(r state.Receiver, a state.Alert) bool {
-	return urgency(a.Severity) <= urgency(r.Severity) && (len(r.Systems) == 0 || slices.Contains(r.Systems, a.System) || Code(a.Code) == NoQuorum)
+// matchesFilters reports whether an alert passes a receiver's filters. A lost quorum passes every system filter, because it ends all other alerts.
+func matchesFilters(r state.Receiver, a state.Alert) bool {
+	return severityRank(a.Severity) <= severityRank(r.Severity) && (len(r.Systems) == 0 || slices.Contains(r.Systems, a.System) || Code(a.Code) == NoQuorum)
 }
 
-func urgency(severity string) int { return slices.Index(byUrgency, Severity(severity)) }
+func severityRank(severity string) int { return slices.Index(severitiesByUrgency, Severity(severity)) }
 
 // Valid reports whether s is one of the severities.
-func (s Severity) Valid() bool { return slices.Contains(byUrgency, s) }
+func (s Severity) Valid() bool { return slices.Contains(severitiesByUrgency, s) }
 
 // Valid reports whether a problem can have this code.
-func (c Code) Valid() bool { return severities[c] != "" }
+func (c Code) Valid() bool { return defaultSeverities[c] != "" }
 
-// SilenceOf returns the id of a silence that holds an alert back; "" if none does.
+// SilenceOf returns the id of an active silence that suppresses the alert, or "" if there is none.
 func (al Alerting) SilenceOf(a state.Alert) string {
 	fits := func(want, have string) bool { return want == "" || want == have }
 	for id, s := range al.State.Silences.Refs("") {
@@ -229,15 +226,15 @@ func (al Alerting) SilenceOf(a state.Alert) string {
 	return ""
 }
 
-// MergeAlerts joins the records that two nodes kept of one problem while there was no log. The result has own's Revision.
+// MergeAlerts merges the records that two nodes kept of the same problem while they could not write to the raft log. The result has own's Revision.
 func MergeAlerts(own, other state.Alert) state.Alert {
 	base, rest := own, other
-	if cmp.Or(cmp.Compare(progress(other), progress(own)), cmp.Compare(other.Appearances, own.Appearances)) > 0 {
+	if cmp.Or(cmp.Compare(deliveryRank(other), deliveryRank(own)), cmp.Compare(other.Appearances, own.Appearances)) > 0 {
 		base, rest = other, own
 	}
 	for name, d := range rest.Deliveries {
 		if !rest.Firing() {
-			d = state.DeliveryOwed // it was told of an earlier time
+			d = state.DeliveryOwed // the receiver was only notified of an earlier occurrence
 		}
 		base = withDelivery(base, name, max(d, base.Deliveries[name]))
 	}
@@ -245,9 +242,9 @@ func MergeAlerts(own, other state.Alert) state.Alert {
 	return base
 }
 
-// progress ranks records by how much receivers depend on them.
-func progress(a state.Alert) (rank int) {
-	for _, reached := range []bool{len(a.Deliveries) > 0 || a.Firing(), a.Firing(), a.Firing() && told(a)} {
+// deliveryRank ranks two records of one alert: a record ranks higher if it is firing, and highest if a receiver has been notified.
+func deliveryRank(a state.Alert) (rank int) {
+	for _, reached := range []bool{len(a.Deliveries) > 0 || a.Firing(), a.Firing(), a.Firing() && wasDelivered(a)} {
 		if reached {
 			rank++
 		}
@@ -255,14 +252,14 @@ func progress(a state.Alert) (rank int) {
 	return rank
 }
 
-func told(a state.Alert) bool {
+func wasDelivered(a state.Alert) bool {
 	return slices.Contains(slices.Collect(maps.Values(a.Deliveries)), state.DeliveryDone)
 }
 
-// HandOver returns what a node that has a leader again writes of the alert that it kept without one. If it reached
-// nobody, it was probably only cut off, and receivers hear of that as something past, unless it keeps happening.
+// HandOver returns the command that stores an alert which a node tracked while it had no leader. If the node notified nobody, it was probably just
+// disconnected, so receivers get the alert as already resolved, unless it is flapping.
 func (al Alerting) HandOver(kept state.Alert) state.RecordAlerts {
-	if kept.Firing() && !told(kept) && !Flapping(kept) {
+	if kept.Firing() && !wasDelivered(kept) && !Flapping(kept) {
 		kept.Resolved = al.Now
 	}
 	a := MergeAlerts(al.State.Alerts.At(kept.ID), kept)

@@ -1,6 +1,7 @@
 package health
 
 import (
+	"cmp"
 	"fmt"
 	"time"
 
@@ -8,17 +9,17 @@ import (
 	"github.com/isonomia-mesh/isonomia/model/state"
 )
 
-// leastUploadTime is what a snapshot gets to reach a remote, however short its schedule is.
-const leastUploadTime = time.Minute
+// minUploadTime is the time allowed for uploading a snapshot to a backup remote, however often snapshots are scheduled.
+const minUploadTime = time.Minute
 
-func (e *examination) checkRemote(r state.Remote) {
+func (e *checker) checkRemote(r state.Remote) {
 	add := func(code Code, since time.Time, hint, format string, args ...any) {
-		e.add(Problem{Code: code, Subject: r.Name, Since: since, Hint: HarmlessHint(e.s, r, hint), Message: fmt.Sprintf(format, args...)})
+		e.add(Problem{Code: code, Subject: r.Name, Since: since, Hint: hint, Message: fmt.Sprintf(format, args...)})
 	}
 	if r.Damage.Cause == state.CauseLifecycle {
 		add(RemoteDamaged, r.Damage.Since, "isonomia backup check --remote "+r.Name, "backup remote %s will lose backups: %s", r.Name, r.Damage.Message)
 	} else if r.Damage.Cause != "" {
-		add(RemoteDamaged, r.Damage.Since, RemoteHint(r, r.Damage.Cause), "backup remote %s is damaged: %s", r.Name, r.Damage.Message)
+		add(RemoteDamaged, r.Damage.Since, fixForCause(r, r.Damage.Cause).harmlessCommand(e.s, r), "backup remote %s is damaged: %s", r.Name, r.Damage.Message)
 	}
 	if r.LoginCA != "" && r.LoginCA != plan.Managers(e.s.Cluster) {
 		add(RemoteLoginExposed, time.Time{}, RemoteHint(r, state.CauseLogin), "a manager node that was removed from the cluster still knows the login of remote %s: replace the login at your storage provider, and then give Isonomia the new login", r.Name)
@@ -31,16 +32,16 @@ func (e *examination) checkRemote(r state.Remote) {
 	}
 	for _, task := range []state.RemoteTask{state.TaskBackup, state.TaskPrune, state.TaskCheck} {
 		if f := r.Tasks[task].Failure; f.Cause != "" {
-			add(BackupFailing, f.Since, TaskHint(r, task), "the last %s on remote %s failed: %s", task, r.Name, f.Message)
+			add(BackupFailing, f.Since, fixForTask(r, task).harmlessCommand(e.s, r), "the last %s on remote %s failed: %s", task, r.Name, f.Message)
 			break
 		}
 	}
-	if limit := latest(r.Last.At.Add(plan.BackupEvery), r.Since).Add(mostLateness); e.seen.Now.After(limit) {
-		add(BackupTooOld, limit, TaskHint(r, state.TaskBackup), "remote %s has no backup%s", r.Name, newerThan(r.Last.At))
+	if limit := laterTime(r.Last.At.Add(plan.BackupEvery), r.Since).Add(maxLateness); e.seen.Now.After(limit) {
+		add(BackupTooOld, limit, fixForTask(r, state.TaskBackup).harmlessCommand(e.s, r), "remote %s has no backup%s", r.Name, formatNewerThan(r.Last.At))
 	}
 }
 
-// WhyReadOnly says that a remote gets no backups, and why.
+// WhyReadOnly returns a message that explains why a read-only backup remote gets no backups.
 func WhyReadOnly(r state.Remote) string {
 	return withReason("backup remote "+r.Name+" is read-only, and gets no backups", map[state.ReadOnlyReason]string{
 		state.ReadOnlyRecovered: "this cluster was recovered from a backup, and the original cluster may still be writing to the remote",
@@ -48,67 +49,100 @@ func WhyReadOnly(r state.Remote) string {
 	}[r.ReadOnly])
 }
 
-// TakeOverHint returns the command that makes this cluster a remote's writer.
+// TakeOverHint returns the command that lets this cluster write to a read-only backup remote.
 func TakeOverHint(remote string) string {
 	return "isonomia backup remote set " + remote + " --writable"
 }
 
-// TaskHint returns the command that ends the failure of a task, or else repeats the task.
-func TaskHint(r state.Remote, task state.RemoteTask) string {
-	cause := r.Tasks[task].Failure.Cause
-	if task == state.TaskPrune && cause == state.CauseDamaged { // an unreadable record stops it
-		cause = state.CauseLost
-	}
-	if hint := RemoteHint(r, cause); hint != "" {
-		return hint
-	}
-	return "isonomia backup " + map[state.RemoteTask]string{state.TaskBackup: "run", state.TaskPrune: "prune", state.TaskPruneDamaged: "prune --damaged",
-		state.TaskCheck: "check", state.TaskReadData: "check --read-data"}[task] + " --remote " + r.Name
+// remoteFix is the command that deals with a failure of a backup remote: a task to run, or else flags for "backup remote set".
+// The zero value means that no command is known to help.
+type remoteFix struct {
+	task     state.RemoteTask
+	setFlags string
 }
 
-// RemoteHint returns the command that deals with a cause; "" if there is none.
-func RemoteHint(r state.Remote, cause state.FailureCause) string {
-	set := "isonomia backup remote set " + r.Name
+func fixForCause(r state.Remote, cause state.FailureCause) remoteFix {
 	switch {
 	case cause == state.CauseLogin:
-		return set + " --login"
+		return remoteFix{setFlags: "--login"}
 	case cause == state.CauseKeys:
-		return set + " --login --recovery-key-file FILE"
+		return remoteFix{setFlags: "--login --recovery-key-file FILE"}
 	case cause == state.CauseFull:
-		return "isonomia backup prune --remote " + r.Name
+		return remoteFix{task: state.TaskPrune}
 	case cause == state.CauseLost && r.Writable():
-		return pruneDamagedHint(r)
+		return remoteFix{task: state.TaskPruneDamaged}
 	case cause == state.CauseDamaged || cause == state.CauseLost:
-		return "isonomia backup check --read-data --remote " + r.Name
+		return remoteFix{task: state.TaskReadData}
 	}
-	return ""
+	return remoteFix{}
 }
 
-// HarmlessHint returns a hint for a remote in a form that gives up no last copy. Most files of a damaged snapshot can still be read.
+func fixForTask(r state.Remote, task state.RemoteTask) remoteFix {
+	cause := r.Tasks[task].Failure.Cause
+	if task == state.TaskPrune && cause == state.CauseDamaged { // an unreadable record stops every prune until it is deleted
+		cause = state.CauseLost
+	}
+	return cmp.Or(fixForCause(r, cause), remoteFix{task: task})
+}
+
+func (f remoteFix) command(r state.Remote) string {
+	switch {
+	case f.setFlags != "":
+		return "isonomia backup remote set " + r.Name + " " + f.setFlags
+	case f.task == "":
+		return ""
+	}
+	return "isonomia backup " + map[state.RemoteTask]string{state.TaskBackup: "run", state.TaskPrune: "prune", state.TaskPruneDamaged: "prune --damaged",
+		state.TaskCheck: "check", state.TaskReadData: "check --read-data"}[f.task] + " --remote " + r.Name
+}
+
+// harmlessCommand adds --dry-run if the command could delete the last copy of a damaged snapshot, most of whose files may still be readable.
+func (f remoteFix) harmlessCommand(s *state.State, r state.Remote) string {
+	if f.task == state.TaskPruneDamaged && len(s.OnlyOnRemote(r.Name)) > 0 {
+		return f.command(r) + " --dry-run"
+	}
+	return f.command(r)
+}
+
+// TaskHint returns the command that fixes the failure of a remote's task, or else the command that repeats the task.
+func TaskHint(r state.Remote, task state.RemoteTask) string { return fixForTask(r, task).command(r) }
+
+// RemoteHint returns the command that fixes a remote's failure with the given cause, or "" if there is none.
+func RemoteHint(r state.Remote, cause state.FailureCause) string {
+	return fixForCause(r, cause).command(r)
+}
+
+// OutcomeHint returns the command that fixes the failure of a finished task or, if the task succeeded, the damage to the remote.
+// The command never deletes the last copy of a snapshot.
+func OutcomeHint(s *state.State, r state.Remote, task state.RemoteTask) string {
+	if r.Tasks[task].Failure.Cause != "" {
+		return fixForTask(r, task).harmlessCommand(s, r)
+	}
+	return fixForCause(r, r.Damage.Cause).harmlessCommand(s, r)
+}
+
+// HarmlessHint changes a result of TaskHint or RemoteHint so that it deletes no last copy of a snapshot. It remains for programs
+// that were written before OutcomeHint.
 func HarmlessHint(s *state.State, r state.Remote, hint string) string {
-	if hint == pruneDamagedHint(r) && len(s.OnlyOnRemote(r.Name)) > 0 {
-		return hint + " --dry-run"
+	if prune := (remoteFix{task: state.TaskPruneDamaged}); hint == prune.command(r) {
+		return prune.harmlessCommand(s, r)
 	}
 	return hint
 }
 
-func pruneDamagedHint(r state.Remote) string {
-	return "isonomia backup prune --damaged --remote " + r.Name
-}
-
-// checkOffsite goes by the age of the data on each remote, whatever the reason for it is.
-func (e *examination) checkOffsite(r *state.Instance) {
+// checkBackupAge reports each backup remote whose copy of the instance's data is too old, whatever the reason.
+func (e *checker) checkBackupAge(r *state.Instance) {
 	if !r.HasSnapshots() || r.Obsolete || e.s.Policy(r.System, r.Service).NotOffsite || plan.BackedUpIn(e.s, r.CustodyKey()) != r.CustodyKey() {
 		return
 	}
 	for name, remote := range e.s.Remotes.All() {
 		have, bad := plan.UsableCopy(e.s, name, r.CustodyKey())
-		if limit, ok := e.offsiteLimit(r, remote, have); ok && remote.Writable() && e.seen.Now.After(limit) {
-			message := fmt.Sprintf("backup remote %s has no copy of %s%s", name, r.Service, newerThan(have.Taken))
+		if limit, ok := e.backupDeadline(r, remote, have); ok && remote.Writable() && e.seen.Now.After(limit) {
+			message := fmt.Sprintf("backup remote %s has no copy of %s%s", name, r.Service, formatNewerThan(have.Taken))
 			if bad != 0 {
 				message += fmt.Sprintf(" except for snapshot %d, which cannot be restored", bad)
 			}
-			if f := remote.Tasks[state.TaskBackup].Failure; f.Cause != state.CauseSource { // that may name other systems' services
+			if f := remote.Tasks[state.TaskBackup].Failure; f.Cause != state.CauseSource { // a CauseSource message may reveal the services of other systems
 				message = withReason(message, f.Message)
 			}
 			e.add(Problem{Code: BackupTooOld, System: r.System, Service: r.Service, Subject: name, Since: limit, Hint: TaskHint(remote, state.TaskBackup), Message: message})
@@ -116,9 +150,10 @@ func (e *examination) checkOffsite(r *state.Instance) {
 	}
 }
 
-// offsiteLimit returns when a remote must have a newer copy of a state. ok is false if there can be none.
-func (e *examination) offsiteLimit(r *state.Instance, remote state.Remote, have state.OffsiteCopy) (limit time.Time, ok bool) {
-	changed, waiting := r.At, false // since when there have surely been data to copy; whether a snapshot has some
+// backupDeadline returns the time by which a backup remote must have a newer copy of the instance's data. ok is false if there is nothing new to
+// copy.
+func (e *checker) backupDeadline(r *state.Instance, remote state.Remote, have state.OffsiteCopy) (limit time.Time, ok bool) {
+	changed, waiting := r.At, false // when data to back up first existed; whether a snapshot awaits upload
 	for _, snap := range e.s.ComponentSnapshots(r.CustodyKey()) {
 		if snap.Kind().GoesOffsite() && snap.At.After(have.Taken) {
 			if waiting = true; snap.At.Before(changed) {
@@ -132,21 +167,21 @@ func (e *examination) offsiteLimit(r *state.Instance, remote state.Remote, have 
 		return limit, false
 	}
 	every := plan.AskedInterval(e.s, r.System, r.Service)
-	due := latest(have.Taken.Add(every), remote.Since)
+	due := laterTime(have.Taken.Add(every), remote.Since)
 	if have.ID == "" || r.OnDemand != nil || r.Halted != "" {
-		due = latest(due, changed)
+		due = laterTime(due, changed)
 	}
-	return due.Add(min(every+leastUploadTime, mostLateness)), true
+	return due.Add(min(every+minUploadTime, maxLateness)), true
 }
 
-func newerThan(t time.Time) string {
+func formatNewerThan(t time.Time) string {
 	if t.IsZero() {
 		return ""
 	}
 	return " newer than " + t.UTC().Format("2006-01-02 15:04 UTC")
 }
 
-func latest(a, b time.Time) time.Time {
+func laterTime(a, b time.Time) time.Time {
 	if a.After(b) {
 		return a
 	}

@@ -8,40 +8,42 @@ import (
 	"github.com/isonomia-mesh/isonomia/model/types"
 )
 
-// Busy is not broken. A probe waits in the same queue as the visitors, so its timeout counts only if they are not served either.
+// This file tells a busy instance from a stuck one. A health probe waits in the same queue as client requests, so a probe's timeout counts as a
+// failure only if clients are not served either.
 
-// Load says what the duration of a probe means.
+// Load classifies an instance by whether its health probe timed out, and whether it served clients meanwhile.
 type Load int
 
-// Loads.
+// The values of Load.
 const (
-	InTime      Load = iota // it passed, or failed at once
-	Busy                    // it timed out, and the instance serves
-	Stuck                   // it timed out, and nothing speaks for the instance
-	LoadUnknown             // it timed out, and a node has not said how its visitors fare
+	InTime      Load = iota // the probe passed, or failed without waiting
+	Busy                    // the probe timed out, but the instance serves clients
+	Stuck                   // the probe timed out, and there is no sign that the instance serves clients
+	LoadUnknown             // the probe timed out, and an ingress node has not reported its requests
 )
 
-// busySpan is how far before a probe requests count.
-const busySpan = 20 * time.Second
+// busyLookback is how long before a probe's start client requests still count as evidence that the instance is busy.
+const busyLookback = 20 * time.Second
 
-// TimedOut reports whether a failed probe has waited. A command may have a timeout of its own, as with curl --max-time 1.
+// TimedOut reports whether a failed health probe took long enough to count as a timeout. A probe command may have a shorter timeout of its own, as
+// with curl --max-time 1.
 func TimedOut(h state.HealthSpec, took time.Duration) bool {
 	return took >= min(cmp.Or(h.Timeout, types.HealthTimeout), time.Second)
 }
 
-// ProbeAges divide requests into those during a probe, earlier ones since the instance is active, and those before that.
+// ProbeAges returns the age limits of three periods of requests: during a probe, earlier since the instance became active, and before that.
 func ProbeAges(took, active time.Duration) []time.Duration {
-	return []time.Duration{took, max(took, min(active, took+busySpan)), took + busySpan}
+	return []time.Duration{took, max(took, min(active, took+busyLookback)), took + busyLookback}
 }
 
-// Clients is how those of an instance fared while its probe timed out.
+// Clients describes how an instance's clients were served while its health probe timed out.
 type Clients struct {
-	// Own has the requests that its node got, and All those of the whole service; both by ProbeAges.
+	// Own counts the requests sent to the instance's node, and All the requests of the whole service. Each has one Tally per period of ProbeAges.
 	Own, All   []Tally
 	Incomplete bool
-	// Sent says that clients of its ports have got answers. It counts where no ingress knows more.
+	// Sent is true if the instance has sent data to clients of its ports. It is only used if no ingress has seen requests.
 	Sent bool
-	// Shared says that a sibling on its node passes its probes, and so may be the one that serves.
+	// Shared is true if another instance of the service on the same node passes its probes, so that instance may have served the requests.
 	Shared bool
 }
 
@@ -49,13 +51,13 @@ type Clients struct {
 func JudgeTimeout(r state.Instance, c Clients) Load {
 	own := c.Own[0].Plus(c.Own[1])
 	all := c.All[0].Plus(c.All[1])
-	own.Unanswered = all.Unanswered // a waiting request belongs to no node
-	pagesHang := all.HungPages > 0 && all.Pages == 0 || own.hung() >= minFailures+own.prompt()/waitingPerLateAnswer
-	completes := c.Own[0].worked() > 0 || own.Slow+own.Polls > 0
-	wasSlow, _ := c.All[2].slow()
-	inheritsCrowd := r.Trial && wasSlow && c.All[2].delayed() >= minFailures
+	own.Unanswered = all.Unanswered // a request that is still waiting is not attributed to any node
+	pagesHang := all.HungPages > 0 && all.Pages == 0 || own.hungRequests() >= minFailedRequests+own.promptAnswers()/waitingPerLateAnswer
+	completes := c.Own[0].dynamicAnswers() > 0 || own.Slow+own.Polls > 0
+	wasSlow, _ := c.All[2].isSlow()
+	inheritsCrowd := r.Trial && wasSlow && c.All[2].delayedRequests() >= minFailedRequests
 	switch {
-	case inheritsCrowd: // its predecessor was no better
+	case inheritsCrowd: // the previous version was already slow
 		return Busy
 	case c.Shared:
 		return Stuck

@@ -7,34 +7,34 @@ import (
 	"github.com/isonomia-mesh/isonomia/model/state"
 )
 
-// This file finds the problem from which another one follows. In doubt it finds none: a wrong cause sends a person the wrong way.
+// This file finds the root cause of each problem. When in doubt it reports no cause, because a wrong cause would mislead the user.
 
-// Kinds of problem that can be a cause.
+// Groups of problem codes that can be the cause of other problems.
 var (
-	nodeAbsent     = []Code{NodeDown, NodeUnreachable}
-	instanceBroken = []Code{InstanceFailed, InstanceCrashing, InstanceUnhealthy}
-	serviceOut     = []Code{FailoverBlocked, PrimaryFailing, WritesBlocked, ServiceUnavailable, ServiceWaiting}
+	nodeAbsentCodes     = []Code{NodeDown, NodeUnreachable}
+	instanceBrokenCodes = []Code{InstanceFailed, InstanceCrashing, InstanceUnhealthy}
+	serviceOutageCodes  = []Code{FailoverBlocked, PrimaryFailing, WritesBlocked, ServiceUnavailable, ServiceWaiting}
 )
 
-// topic is what a problem is about.
-type topic struct {
+// problemKey identifies problems by their code and by the system, service and node that they concern.
+type problemKey struct {
 	code                  Code
 	system, service, node string
 }
 
-// inquiry looks for causes among the problems of an examination.
-type inquiry struct {
-	*examination
-	about map[topic][]*Problem
+// causeFinder searches the problems that a checker has found for the cause of each problem.
+type causeFinder struct {
+	*checker
+	byKey map[problemKey][]*Problem
 }
 
-// attribute sets the Cause of each problem to the beginning of its chain.
-func (e *examination) attribute() {
-	q, direct := inquiry{e, map[topic][]*Problem{}}, map[*Problem]*Problem{}
-	for i := range e.found {
-		p := &e.found[i]
-		t := topic{p.Code, p.System, p.Service, p.Node}
-		q.about[t] = append(q.about[t], p)
+// assignCauses sets the Cause of each problem to its root cause.
+func (e *checker) assignCauses() {
+	q, direct := causeFinder{e, map[problemKey][]*Problem{}}, map[*Problem]*Problem{}
+	for i := range e.problems {
+		p := &e.problems[i]
+		t := problemKey{p.Code, p.System, p.Service, p.Node}
+		q.byKey[t] = append(q.byKey[t], p)
 	}
 	root := func(p *Problem) *Problem {
 		for direct[p] != nil {
@@ -42,62 +42,62 @@ func (e *examination) attribute() {
 		}
 		return p
 	}
-	for i := range e.found {
-		if p, cause := &e.found[i], q.causeOf(e.found[i]); cause != nil && root(cause) != p { // services may connect to each other
+	for i := range e.problems {
+		if p, cause := &e.problems[i], q.causeOf(e.problems[i]); cause != nil && root(cause) != p { // avoid a cycle: services may depend on each other
 			direct[p] = cause
 		}
 	}
 	for p := range direct {
 		cause := root(p)
-		if cause.Code == NodeStarved { // now somebody suffers from it
+		if cause.Code == NodeStarved { // the overloaded node now affects a service
 			cause.Severity = Warning
 		}
 		p.Cause = new(*cause)
 	}
 }
 
-// causeOf returns the problem from which p follows directly; nil if there is none.
-func (q inquiry) causeOf(p Problem) *Problem {
+// causeOf returns the direct cause of p, or nil if none is known.
+func (q causeFinder) causeOf(p Problem) *Problem {
 	switch p.Code {
 	case NodeDown:
-		return q.starvation(p.Node, Memory, Processor)
+		return q.findStarvation(p.Node, Memory, Processor)
 	case QuorumAtRisk:
-		return first(slices.Sorted(slices.Values(q.seen.Voters)), q.absence)
+		return firstProblem(slices.Sorted(slices.Values(q.seen.Voters)), q.findNodeAbsent)
 	case ServiceUnavailable, ServiceWaiting, InstancesMissing:
-		if lost := q.find(topic{system: p.System, service: p.Service}, DataLost); lost != nil {
+		if lost := q.find(problemKey{system: p.System, service: p.Service}, DataLost); lost != nil {
 			return lost
 		}
-		_, gaps := q.count(p.System, p.Service, q.seen.Systems[p.System])
+		_, gaps := q.countInstances(p.System, p.Service, q.seen.Systems[p.System])
 		return causeOfGaps(gaps, func(g gap) *Problem { return q.causeOfGap(p, g) })
 	case InstanceFailed, InstanceCrashing, InstanceUnhealthy:
-		return cmp.Or(q.find(topic{system: p.System, service: p.Service}, PrimaryFailing), q.killer(p), q.outage(p.System, q.needs(p.System, p.Service)), q.brake(p))
+		return cmp.Or(q.find(problemKey{system: p.System, service: p.Service}, PrimaryFailing), q.findOOMCause(p), q.findOutage(p.System, q.dependenciesOfService(p.System, p.Service)), q.findTimeoutCause(p))
 	case RequestsFailing, SiteSlow:
-		return cmp.Or(q.outage(p.System, []string{p.Service}), q.killer(p), q.brake(p))
+		return cmp.Or(q.findOutage(p.System, []string{p.Service}), q.findOOMCause(p), q.findTimeoutCause(p))
 	case HostUnreachable:
-		return cmp.Or(q.find(topic{node: p.Node}, nodeAbsent...), q.causeOfHost(p))
+		return cmp.Or(q.find(problemKey{node: p.Node}, nodeAbsentCodes...), q.causeOfUnreachableHost(p))
 	case DeploymentStuck:
-		return q.causeOfStuck(p.System)
+		return q.causeOfStuckDeployment(p.System)
 	case FailoverBlocked:
-		_, all := q.server(p)
-		return q.absence(all.Primary)
+		_, all := q.replicatedServerOf(p)
+		return q.findNodeAbsent(all.Primary)
 	case WritesBlocked, Unprotected, ReplicasMissing:
-		return q.causeOfShortage(p)
+		return q.causeOfMissingReplicas(p)
 	case PrimaryFailing:
-		_, all := q.server(p)
+		_, all := q.replicatedServerOf(p)
 		node := q.s.NodeName(all.Primary)
-		return cmp.Or(q.find(topic{node: node}, NodeSick), q.starvation(node, Memory))
+		return cmp.Or(q.find(problemKey{node: node}, NodeSick), q.findStarvation(node, Memory))
 	case ReplicaFailing, SnapshotFailing, ArchiveStuck:
-		return cmp.Or(q.find(topic{node: p.Node}, NodeDown, NodeUnreachable, NodeSick), q.killer(p))
+		return cmp.Or(q.find(problemKey{node: p.Node}, NodeDown, NodeUnreachable, NodeSick), q.findOOMCause(p))
 	case SnapshotOverdue, PortUnanswered:
-		return q.find(topic{node: p.Node}, nodeAbsent...)
+		return q.find(problemKey{node: p.Node}, nodeAbsentCodes...)
 	case CopiesMissing:
-		return q.causeOfFewHolders(p)
+		return q.causeOfMissingCopies(p)
 	case BackupTooOld:
-		return cmp.Or(q.findSubject("", p.Subject, BackupFailing), q.find(topic{system: p.System, service: p.Service}, ServiceUnavailable, ServiceWaiting))
+		return cmp.Or(q.findSubject("", p.Subject, BackupFailing), q.find(problemKey{system: p.System, service: p.Service}, ServiceUnavailable, ServiceWaiting))
 	case CertificateMissing, CertificateFailing:
 		return q.findSubject(p.System, p.Subject, DNSRecordWrong, DNSUpdateFailing)
 	case DNSUpdateFailing:
-		return q.sameRefusal(p)
+		return q.findSameDNSError(p)
 	case DNSRecordWrong:
 		return q.findSubject(p.System, p.Subject, DNSUpdateFailing, DNSRecordsForeign)
 	case CertificateExpired, CertificateExpiring:
@@ -106,8 +106,8 @@ func (q inquiry) causeOf(p Problem) *Problem {
 	return nil
 }
 
-// first returns the first problem that is found for one of the items.
-func first[T any](items []T, find func(T) *Problem) *Problem {
+// firstProblem calls find for each item, and returns the first problem that is not nil.
+func firstProblem[T any](items []T, find func(T) *Problem) *Problem {
 	for _, item := range items {
 		if p := find(item); p != nil {
 			return p
@@ -116,18 +116,18 @@ func first[T any](items []T, find func(T) *Problem) *Problem {
 	return nil
 }
 
-// find returns a problem about t with the earliest of the codes that has one.
-func (q inquiry) find(t topic, codes ...Code) *Problem {
-	return first(codes, func(code Code) *Problem {
+// find returns a problem that matches t and has one of the codes. It tries the codes in order.
+func (q causeFinder) find(t problemKey, codes ...Code) *Problem {
+	return firstProblem(codes, func(code Code) *Problem {
 		t.code = code
-		return cmp.Or(q.about[t]...)
+		return cmp.Or(q.byKey[t]...)
 	})
 }
 
-// findSubject is find for the problems of a remote or a host.
-func (q inquiry) findSubject(system, subject string, codes ...Code) *Problem {
+// findSubject returns a problem with one of the codes whose Subject, such as a backup remote or a host name, is subject.
+func (q causeFinder) findSubject(system, subject string, codes ...Code) *Problem {
 	for _, code := range codes {
-		for _, p := range q.about[topic{code: code, system: system}] {
+		for _, p := range q.byKey[problemKey{code: code, system: system}] {
 			if p.Subject == subject {
 				return p
 			}
@@ -136,10 +136,10 @@ func (q inquiry) findSubject(system, subject string, codes ...Code) *Problem {
 	return nil
 }
 
-// sameRefusal returns the problem of the first host that a provider fails in the same words. A wrong key is one fault.
-func (q inquiry) sameRefusal(p Problem) *Problem {
+// findSameDNSError returns the problem of the first host whose DNS update failed with the same error as p's, so a wrong API key is reported once.
+func (q causeFinder) findSameDNSError(p Problem) *Problem {
 	reason := q.s.DNSRecords.At(p.Subject).Fault.Reason
-	for _, other := range q.about[topic{code: DNSUpdateFailing, system: p.System}] {
+	for _, other := range q.byKey[problemKey{code: DNSUpdateFailing, system: p.System}] {
 		if reason != "" && q.s.DNSRecords.At(other.Subject).Fault.Reason == reason {
 			return other
 		}
@@ -147,15 +147,15 @@ func (q inquiry) sameRefusal(p Problem) *Problem {
 	return nil
 }
 
-// absence returns the problem that says that a node is not there.
-func (q inquiry) absence(id string) *Problem {
-	return q.find(topic{node: q.s.Nodes.At(id).Name}, nodeAbsent...)
+// findNodeAbsent returns the problem that reports the node as down or unreachable, or nil.
+func (q causeFinder) findNodeAbsent(id string) *Problem {
+	return q.find(problemKey{node: q.s.Nodes.At(id).Name}, nodeAbsentCodes...)
 }
 
-// starvation returns the problem that says that a node lacks one of the resources.
-func (q inquiry) starvation(node string, resources ...Resource) *Problem {
+// findStarvation returns the problem that reports the named node as short of one of the resources, or nil.
+func (q causeFinder) findStarvation(node string, resources ...Resource) *Problem {
 	for _, r := range resources {
-		for _, p := range q.about[topic{code: NodeStarved, node: node}] {
+		for _, p := range q.byKey[problemKey{code: NodeStarved, node: node}] {
 			if p.Subject == string(r) {
 				return p
 			}
@@ -164,34 +164,34 @@ func (q inquiry) starvation(node string, resources ...Resource) *Problem {
 	return nil
 }
 
-// killer returns the problem for which processes of p's service have just been killed.
-func (q inquiry) killer(p Problem) *Problem {
-	return first(state.SortedKeys(q.seen.Pressures), func(id string) *Problem {
+// findOOMCause returns the memory problem that explains why processes of p's service were recently killed, or nil.
+func (q causeFinder) findOOMCause(p Problem) *Problem {
+	return firstProblem(state.SortedKeys(q.seen.Pressures), func(id string) *Problem {
 		node := q.s.NodeName(id)
 		for _, k := range q.seen.Pressures[id].Kills {
 			switch {
-			case p.Node != "" && p.Node != node, !k.Victim.is(p.System, p.Service), k.Age > killMatters:
+			case p.Node != "" && p.Node != node, !k.Victim.isService(p.System, p.Service), k.Age > killReportedFor:
 			case k.Limit > 0:
-				return q.find(topic{system: p.System, service: p.Service, node: node}, MemoryLimitHit)
+				return q.find(problemKey{system: p.System, service: p.Service, node: node}, MemoryLimitHit)
 			default:
-				return q.starvation(node, Memory)
+				return q.findStarvation(node, Memory)
 			}
 		}
 		return nil
 	})
 }
 
-// brake returns the starvation of a node for which p's service waits.
-func (q inquiry) brake(p Problem) *Problem {
+// findTimeoutCause returns the problem of an overloaded node that slows down p's service or its dependencies, if p is a timeout.
+func (q causeFinder) findTimeoutCause(p Problem) *Problem {
 	if !p.timesOut {
 		return nil
 	}
-	return first(q.nodesBehind(p), func(id string) *Problem { return q.starvation(q.s.NodeName(id), Memory, Processor, Disk) })
+	return firstProblem(q.nodesOfServiceAndDependencies(p), func(id string) *Problem { return q.findStarvation(q.s.NodeName(id), Memory, Processor, Disk) })
 }
 
-// nodesBehind returns the ids of the nodes of p's service, and then of those that it depends on.
-func (e *examination) nodesBehind(p Problem) (ids []string) {
-	for _, service := range append([]string{p.Service}, e.needs(p.System, p.Service)...) {
+// nodesOfServiceAndDependencies returns the ids of the nodes that run p's service, followed by the nodes that run its dependencies.
+func (e *checker) nodesOfServiceAndDependencies(p Problem) (ids []string) {
+	for _, service := range append([]string{p.Service}, e.dependenciesOfService(p.System, p.Service)...) {
 		for _, r := range e.s.ServiceInstances(p.System, service) {
 			isOtherInstance := service == p.Service && p.Node != "" && e.s.NodeName(r.Node) != p.Node
 			if !isOtherInstance && r.Phase == state.Active && !slices.Contains(ids, r.Node) {
@@ -202,8 +202,7 @@ func (e *examination) nodesBehind(p Problem) (ids []string) {
 	return ids
 }
 
-// needs returns the services that the instances of a service depend on.
-func (e *examination) needs(system, service string) (services []string) {
+func (e *checker) dependenciesOfService(system, service string) (services []string) {
 	for _, r := range e.s.ServiceInstances(system, service) {
 		services = append(services, dependencies(e.s, r)...)
 	}
@@ -211,22 +210,22 @@ func (e *examination) needs(system, service string) (services []string) {
 	return slices.Compact(services)
 }
 
-// outage returns why one of the services is out, or else one that they depend on, however indirectly.
-func (q inquiry) outage(system string, services []string) *Problem {
+// findOutage returns the problem that makes one of the services, or one of their direct or indirect dependencies, unavailable.
+func (q causeFinder) findOutage(system string, services []string) *Problem {
 	visited := map[string]bool{}
 	for queue := slices.Clone(services); len(queue) > 0; queue = queue[1:] {
 		if visited[queue[0]] {
 			continue
 		}
-		if p := q.find(topic{system: system, service: queue[0]}, serviceOut...); p != nil {
+		if p := q.find(problemKey{system: system, service: queue[0]}, serviceOutageCodes...); p != nil {
 			return p
 		}
-		visited[queue[0]], queue = true, append(queue, q.needs(system, queue[0])...)
+		visited[queue[0]], queue = true, append(queue, q.dependenciesOfService(system, queue[0])...)
 	}
 	return nil
 }
 
-// causeOfGaps returns the cause of the first gap, if each has one. Else there is more to the problem than its cause says.
+// causeOfGaps returns the cause of the first gap, but only if every gap has a cause. Otherwise one cause would not explain the whole problem.
 func causeOfGaps(gaps []gap, causeOf func(gap) *Problem) (cause *Problem) {
 	for _, g := range gaps {
 		p := causeOf(g)
@@ -238,27 +237,27 @@ func causeOfGaps(gaps []gap, causeOf func(gap) *Problem) (cause *Problem) {
 	return cause
 }
 
-func (q inquiry) causeOfGap(p Problem, g gap) *Problem {
-	own := topic{system: p.System, service: p.Service, node: q.s.Nodes.At(g.node).Name}
-	return cmp.Or(q.absence(g.node), q.find(own, instanceBroken...), q.outage(p.System, g.needs), q.find(topic{}, NoQuorum))
+func (q causeFinder) causeOfGap(p Problem, g gap) *Problem {
+	own := problemKey{system: p.System, service: p.Service, node: q.s.Nodes.At(g.node).Name}
+	return cmp.Or(q.findNodeAbsent(g.node), q.find(own, instanceBrokenCodes...), q.findOutage(p.System, g.needs), q.find(problemKey{}, NoQuorum))
 }
 
-// causeOfStuck looks at the instances that keep a system from settling.
-func (q inquiry) causeOfStuck(system string) *Problem {
+// causeOfStuckDeployment returns the problem of an instance that keeps the system's deployment from finishing.
+func (q causeFinder) causeOfStuckDeployment(system string) *Problem {
 	unsettled := slices.DeleteFunc(q.s.SystemInstances(system), func(r state.Instance) bool {
 		return r.Obsolete || r.Serves() || r.Halted != "" || r.Phase == state.Done
 	})
-	failed := first(unsettled, func(r state.Instance) *Problem {
-		return q.find(topic{system: system, service: r.Service, node: q.s.NodeName(r.Node)}, InstanceFailed)
+	failed := firstProblem(unsettled, func(r state.Instance) *Problem {
+		return q.find(problemKey{system: system, service: r.Service, node: q.s.NodeName(r.Node)}, InstanceFailed)
 	})
-	waiting := first(unsettled, func(r state.Instance) *Problem {
-		return q.find(topic{system: system, service: r.Service}, serviceOut...)
+	waiting := firstProblem(unsettled, func(r state.Instance) *Problem {
+		return q.find(problemKey{system: system, service: r.Service}, serviceOutageCodes...)
 	})
-	return cmp.Or(failed, waiting, q.find(topic{}, NoQuorum))
+	return cmp.Or(failed, waiting, q.find(problemKey{}, NoQuorum))
 }
 
-// server returns the instance of the server that a problem is about, and its replicas.
-func (q inquiry) server(p Problem) (state.Instance, state.Replication) {
+// replicatedServerOf returns the instance and the replicas of the replicated server that p concerns.
+func (q causeFinder) replicatedServerOf(p Problem) (state.Instance, state.Replication) {
 	for _, r := range q.s.ServiceInstances(p.System, p.Service) {
 		if r.Replicates && !r.Obsolete {
 			return r, q.s.Replication.At(r.CustodyKey())
@@ -267,27 +266,27 @@ func (q inquiry) server(p Problem) (state.Instance, state.Replication) {
 	return state.Instance{}, state.Replication{}
 }
 
-// causeOfShortage returns why a server lacks replicas.
-func (q inquiry) causeOfShortage(p Problem) *Problem {
-	r, all := q.server(p)
+// causeOfMissingReplicas returns the problem that explains why a server has too few replicas.
+func (q causeFinder) causeOfMissingReplicas(p Problem) *Problem {
+	r, all := q.replicatedServerOf(p)
 	wanted, up := q.s.PolicyOf(r.CustodyKey()).Replicas, 0
 	var down *Problem
 	for id, n := range q.s.Nodes.All() {
-		if down = cmp.Or(down, q.absence(id)); !n.Down && !n.Left && !n.Removed {
+		if down = cmp.Or(down, q.findNodeAbsent(id)); !n.Down && !n.Left && !n.Removed {
 			up++
 		}
 	}
-	if up <= wanted && wanted < q.members() { // a dead node's replica may have left the record already
+	if up <= wanted && wanted < q.countMembers() { // a dead node's replica may already have been removed from State
 		return down
 	}
 	_, gaps := q.replicaGaps(r, all, wanted)
 	return causeOfGaps(gaps, func(g gap) *Problem {
-		return cmp.Or(q.absence(g.node), q.find(topic{system: p.System, service: p.Service, node: q.s.Nodes.At(g.node).Name}, ReplicaFailing))
+		return cmp.Or(q.findNodeAbsent(g.node), q.find(problemKey{system: p.System, service: p.Service, node: q.s.Nodes.At(g.node).Name}, ReplicaFailing))
 	})
 }
 
-// causeOfHost follows a visitor's way: to a node, through its proxy, to a service.
-func (q inquiry) causeOfHost(p Problem) *Problem {
+// causeOfUnreachableHost returns the problem that makes a published host unreachable: a service that is down, failing ingress nodes, or the certificate.
+func (q causeFinder) causeOfUnreachableHost(p Problem) *Problem {
 	for _, in := range q.s.Systems.At(p.System).Ingresses() {
 		if !slices.Contains(in.Hosts, p.Subject) {
 			continue
@@ -299,15 +298,15 @@ func (q inquiry) causeOfHost(p Problem) *Problem {
 			}
 		}
 		closed := causeOfGaps(nodes, func(g gap) *Problem {
-			return cmp.Or(q.absence(g.node), q.find(topic{node: q.s.NodeName(g.node)}, ProxyFailing, IngressPortTaken))
+			return cmp.Or(q.findNodeAbsent(g.node), q.find(problemKey{node: q.s.NodeName(g.node)}, ProxyFailing, IngressPortTaken))
 		})
-		return cmp.Or(q.outage(p.System, published(in)), closed, q.findSubject(p.System, p.Subject, CertificateMissing, CertificateExpired))
+		return cmp.Or(q.findOutage(p.System, backendServices(in)), closed, q.findSubject(p.System, p.Subject, CertificateMissing, CertificateExpired))
 	}
 	return nil
 }
 
-// published returns the services behind ingresses.
-func published(ingresses ...state.Ingress) (services []string) {
+// backendServices returns the names of the services to which the ingresses forward requests.
+func backendServices(ingresses ...state.Ingress) (services []string) {
 	for _, in := range ingresses {
 		for _, b := range in.Backends() {
 			services = append(services, b.Service)

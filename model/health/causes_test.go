@@ -15,13 +15,13 @@ import (
 // problems also has those that other checks would add.
 func (s *scene) problems(more ...Problem) []Problem {
 	s.seen.Systems = map[string]Wanted{"default": WantedBy(config.ParseKnown, s.S, "default")}
-	e := &examination{s: s.S, seen: s.seen}
+	e := &checker{s: s.S, seen: s.seen}
 	for _, p := range append(Problems(s.S, s.seen), more...) {
 		p.Cause = nil
 		e.add(p)
 	}
-	e.attribute()
-	return e.found
+	e.assignCauses()
+	return e.problems
 }
 
 // chains returns a sorted "code/service/node<code/service/node" for each problem.

@@ -8,7 +8,7 @@ import (
 	"github.com/isonomia-mesh/isonomia/model/state"
 )
 
-func (e *examination) checkCertificates() {
+func (e *checker) checkCertificates() {
 	for host, need := range plan.CertificateNeeds(e.s) {
 		if _, examined := e.seen.Systems[need.System]; examined {
 			e.checkCertificate(need, e.s.Certificates.At(host))
@@ -16,7 +16,7 @@ func (e *examination) checkCertificates() {
 	}
 }
 
-func (e *examination) checkCertificate(need plan.CertificateNeed, c state.Certificate) {
+func (e *checker) checkCertificate(need plan.CertificateNeed, c state.Certificate) {
 	addf := func(code Code, since time.Time, format string, args ...any) {
 		e.add(Problem{Code: code, System: need.System, Subject: c.Host, Since: since, Message: fmt.Sprintf(format, args...), Hint: CertificateHint(need)})
 	}
@@ -38,12 +38,12 @@ func (e *examination) checkCertificate(need plan.CertificateNeed, c state.Certif
 		addf(CertificateExpired, end, "the certificate of %s expired at %s", c.Host, end.UTC().Format(time.RFC3339))
 	case e.seen.Now.Before(c.Issued.NotBefore.Add(-time.Hour)):
 		addf(CertificateExpired, time.Time{}, "the certificate of %s is not valid before %s: a clock is wrong now, or was wrong when the certificate was issued", c.Host, c.Issued.NotBefore.UTC().Format(time.RFC3339))
-	case nearExpiry(c.Issued.NotBefore, end, e.seen.Now):
+	case isNearExpiry(c.Issued.NotBefore, end, e.seen.Now):
 		addf(CertificateExpiring, time.Time{}, "the certificate of %s is not valid after %s", c.Host, end.UTC().Format(time.RFC3339))
 	}
 }
 
-// CertificateHint returns the command that gives a host a new certificate.
+// CertificateHint returns the command with which a user renews or replaces a host's certificate.
 func CertificateHint(need plan.CertificateNeed) string {
 	if need.Source == state.FromSecrets {
 		return "isonomia secret set " + need.Ingress.TLS.Certificate + " --file FILE"
@@ -54,7 +54,7 @@ func CertificateHint(need plan.CertificateNeed) string {
 	return "isonomia certificates renew " + need.Host
 }
 
-// DNSAdvice says where the name of a host should lead.
+// DNSAdvice returns a sentence that tells the user to which node the host's DNS records should point.
 func DNSAdvice(s *state.State, need plan.CertificateNeed) string {
 	for _, n := range s.Nodes.All() {
 		if n.Serves(need.System, need.Ingress) && n.Takes() {

@@ -9,10 +9,10 @@ import (
 	"github.com/isonomia-mesh/isonomia/model/types"
 )
 
-// gapShown is how long a gap is a problem. Nothing can close it.
-const gapShown = 24 * time.Hour
+// archiveGapShownFor is how long a gap in PostgreSQL's WAL archive is reported. The problem must expire, because lost WAL cannot be recovered.
+const archiveGapShownFor = 24 * time.Hour
 
-func (e *examination) archiveProblem(r state.Instance) Problem {
+func (e *checker) archiveProblem(r state.Instance) Problem {
 	if !types.Of(r.Spec.Type).Archives || r.Phase != state.Active {
 		return Problem{}
 	}
@@ -22,7 +22,7 @@ func (e *examination) archiveProblem(r state.Instance) Problem {
 	snap, ok := e.s.NewestSnapshot(r.CustodyKey(), func(x state.Snapshot) bool { return !x.Archive.GapSince.IsZero() })
 	a := snap.Archive
 	earlier, isBridged := plan.BridgedChain(e.s.ComponentSnapshots(r.CustodyKey()), a)
-	if !ok || e.seen.Now.Sub(a.From) >= gapShown || isBridged && state.HeldByOther(e.s, earlier, "") {
+	if !ok || e.seen.Now.Sub(a.From) >= archiveGapShownFor || isBridged && state.HeldByOther(e.s, earlier, "") {
 		return Problem{}
 	}
 	message := fmt.Sprintf("%s cannot be restored to a time between %s and %s", r.Service, a.GapSince.UTC().Format(time.RFC3339), a.From.UTC().Format(time.RFC3339))

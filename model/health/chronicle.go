@@ -6,14 +6,15 @@ import (
 	"github.com/isonomia-mesh/isonomia/model/state"
 )
 
-// OpenProblems are those whose beginning a node has recorded, and not yet their end; by the ids of their alerts.
-// The leader records beginnings, and each node the ends of its own. So a change of leaders leaves none open.
+// OpenProblems holds, by alert id, the problems for which this node has recorded a "began" event but no "ended" event yet. The leader records
+// beginnings, and each node ends the problems that it began, so a change of leader leaves none open.
 type OpenProblems map[string]state.Alert
 
 // maxOpenProblems keeps a large outage from displacing all other events.
 const maxOpenProblems = 200
 
-// After returns what one look changes. present comes from AlertsOf. Problems that only inform have no events.
+// After returns the open problems after one more check, and the problems that began and ended. present comes from AlertsOf. Problems with the
+// severity Info get no events.
 func (open OpenProblems) After(s *state.State, seen Observations, present []state.Alert) (then OpenProblems, begun, ended []state.Alert) {
 	then = OpenProblems{}
 	maps.Copy(then, open)

@@ -20,14 +20,14 @@ func TestProblemsAreDocumented(t *testing.T) {
 		var table strings.Builder
 		fmt.Fprintf(&table, "### %s\n\n| code | severity | meaning and remedy |\n|---|---|---|\n", group.Doc)
 		for _, c := range group.Constants {
-			severity := severities[Code(c.Value)]
+			severity := defaultSeverities[Code(c.Value)]
 			declared[Code(c.Value)] = severity
 			fmt.Fprintf(&table, "| `%s` | %s | %s |\n", c.Value, severity, c.Doc)
 		}
 		sections = append(sections, table.String())
 	}
-	if !maps.Equal(declared, severities) {
-		t.Fatalf("each code needs a severity: codes.go declares\n%v\nand severities has\n%v", declared, severities)
+	if !maps.Equal(declared, defaultSeverities) {
+		t.Fatalf("each code needs a severity: codes.go declares\n%v\nand severities has\n%v", declared, defaultSeverities)
 	}
 	testkit.CheckGenerated(t, "../../docs/appendix/PROBLEMS.md", testkit.GeneratedSections, strings.Join(sections, "\n"), *update)
 }

@@ -9,13 +9,15 @@ import (
 	"github.com/isonomia-mesh/isonomia/model/state"
 )
 
-func (c Consumer) id() plan.ServiceID { return plan.ServiceID{System: c.System, Service: c.Service} }
+func (c Consumer) serviceID() plan.ServiceID {
+	return plan.ServiceID{System: c.System, Service: c.Service}
+}
 
-func (c Consumer) is(system, service string) bool {
+func (c Consumer) isService(system, service string) bool {
 	return c.Work == ServiceWork && c.System == system && c.Service == service
 }
 
-func (c Consumer) amount(r Resource) float64 {
+func (c Consumer) usageOf(r Resource) float64 {
 	switch r {
 	case Memory:
 		return float64(c.Memory)
@@ -26,8 +28,8 @@ func (c Consumer) amount(r Resource) float64 {
 	return c.Disk
 }
 
-// maxLabel bounds what a node calls a consumer, in bytes.
-const maxLabel = 150
+// maxConsumerLabel is the maximum length in bytes of a resource consumer's name, which another node has reported.
+const maxConsumerLabel = 150
 
 func (c Consumer) label() string {
 	name := c.System + "/" + c.Service
@@ -41,14 +43,14 @@ func (c Consumer) label() string {
 	case c.Work != ServiceWork:
 		name = fmt.Sprintf("a %s of %s", c.Work, name)
 	}
-	return PlainText(name, maxLabel)
+	return PlainText(name, maxConsumerLabel)
 }
 
-func (p Pressure) largest(r Resource) Consumer {
+func (p Pressure) largestConsumer(r Resource) Consumer {
 	if len(p.Consumers) == 0 {
 		return Consumer{}
 	}
-	return slices.MaxFunc(p.Consumers, func(a, b Consumer) int { return cmp.Compare(a.amount(r), b.amount(r)) })
+	return slices.MaxFunc(p.Consumers, func(a, b Consumer) int { return cmp.Compare(a.usageOf(r), b.usageOf(r)) })
 }
 
 func (p Pressure) describeUse(c Consumer, r Resource) string {
@@ -63,19 +65,19 @@ func (p Pressure) describeUse(c Consumer, r Resource) string {
 }
 
 const (
-	cacheShare = 10      // one part in so many of a machine's memory stays for the kernel and for cached files
-	maxMemory  = 1 << 48 // keeps sums from overflowing
+	pageCacheDivisor = 10      // 1/10 of a machine's memory is reserved for the kernel and the page cache
+	maxMemoryBytes   = 1 << 48 // caps a node's reported memory, so that sums cannot overflow
 )
 
-// NodeMemory returns what placement is told of a node, which is believed only about its own services.
-// Work that passes, or yields to services, does not count.
+// NodeMemory converts a node's memory report into input for placement. The node is trusted only about services that run on it. Temporary background
+// tasks, such as builds, do not reduce the free memory.
 func (p Pressure) NodeMemory(s *state.State, node string) plan.NodeMemory {
-	size := min(p.Memory, maxMemory)
-	n := plan.NodeMemory{Free: size - size/cacheShare, Services: map[plan.ServiceID]int64{}}
+	size := min(p.Memory, maxMemoryBytes)
+	n := plan.NodeMemory{Free: size - size/pageCacheDivisor, Services: map[plan.ServiceID]int64{}}
 	for _, c := range p.Consumers {
 		bytes := max(0, min(c.Memory, size))
-		if c.Work == ServiceWork && c.id().IsOn(s, node) {
-			n.Services[c.id()] = bytes
+		if c.Work == ServiceWork && c.serviceID().IsOn(s, node) {
+			n.Services[c.serviceID()] = bytes
 		}
 		if c.Work == ServiceWork || c.Work == OwnWork || c.Work == ForeignWork {
 			n.Free = max(0, n.Free-bytes)

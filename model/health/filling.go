@@ -11,65 +11,65 @@ import (
 
 const (
 	day = 24 * time.Hour
-	// A disk is nearly full with less than a tenth free, unless that is more than plenty.
-	plenty = 5 << 30
-	// noticeDays is how long before a disk is full that is a problem.
-	noticeDays = 7
-	// A trend needs the lows of leastDays, and looks back over mostDays.
-	leastDays, mostDays = 4, 8
+	// A disk is nearly full if less than a tenth of it is free, and also less than ampleFreeBytes.
+	ampleFreeBytes = 5 << 30
+	// diskFullWarningDays is how many days before a disk is predicted to be full the problem is reported.
+	diskFullWarningDays = 7
+	// Predicting a disk's usage needs at least minTrendDays of daily minimums, and uses at most maxTrendDays.
+	minTrendDays, maxTrendDays = 4, 8
 )
 
-// Filling follows the free space of a disk by each day's low, so that backups and other passing peaks make no trend.
-// The zero value is ready.
+// Filling predicts when a disk will be full. It tracks each day's minimum of free space, so that temporary peaks such as backups do not look like a
+// trend. The zero value is ready to use.
 type Filling struct {
-	lows    []int64 // of whole days, the oldest first
-	low     int64   // of the day under way
-	since   time.Time
-	outlook string
-	told    int64 // the free bytes at that time
+	dailyMinimums []int64 // minimum free bytes of each completed day, oldest first
+	todaysMinimum int64   // minimum free bytes of the current day
+	since         time.Time
+	outlook       string
+	freeAtOutlook int64 // the free bytes when outlook was last computed
 }
 
-// After returns f after one more look at a disk that counts as full with reserve bytes free.
+// After returns f updated with one more measurement of the disk. The disk counts as full when only reserve bytes are free.
 func (f Filling) After(now time.Time, size, free, reserve int64) Filling {
 	switch age := now.Sub(f.since); {
-	case age < 0 || age > 2*day: // the first look, or the machine has slept
-		f.lows, f.low, f.since = nil, free, now
+	case age < 0 || age > 2*day: // the first measurement, or the machine was suspended
+		f.dailyMinimums, f.todaysMinimum, f.since = nil, free, now
 	case age >= day:
-		f.lows, f.low, f.since = append(slices.Clone(f.lows[max(0, len(f.lows)-mostDays+1):]), f.low), free, now
+		f.dailyMinimums, f.todaysMinimum, f.since = append(slices.Clone(f.dailyMinimums[max(0, len(f.dailyMinimums)-maxTrendDays+1):]), f.todaysMinimum), free, now
 	default:
-		f.low = min(f.low, free)
+		f.todaysMinimum = min(f.todaysMinimum, free)
 	}
-	// Each new text costs an entry of the log, and a disk near a limit would raise and end its problem in turns.
-	if moved := max(free-f.told, f.told-free) > min(size, 10*plenty)/100; f.outlook == "" || moved || f.since.Equal(now) {
-		f.outlook, f.told = f.describe(size, free, reserve), free
+	// Update the text only after a large change: each new text costs a raft log entry, and the problem would flap near a threshold.
+	if moved := max(free-f.freeAtOutlook, f.freeAtOutlook-free) > min(size, 10*ampleFreeBytes)/100; f.outlook == "" || moved || f.since.Equal(now) {
+		f.outlook, f.freeAtOutlook = f.describe(size, free, reserve), free
 	}
 	return f
 }
 
-// Outlook is the value of state.AttrDiskOutlook; "" if the disk has room enough.
+// Outlook returns the value of the node attribute state.AttrDiskOutlook, which is "" if the disk has enough free space.
 func (f Filling) Outlook() string { return f.outlook }
 
 func (f Filling) describe(size, free, reserve int64) string {
 	left := fmt.Sprintf("has %s of %s free", diskSize(free), diskSize(size))
 	if loss := f.dailyLoss(); loss > 0 {
-		if days := (min(f.low, f.lows[len(f.lows)-1]) - reserve) / loss; days < noticeDays {
+		if days := (min(f.todaysMinimum, f.dailyMinimums[len(f.dailyMinimums)-1]) - reserve) / loss; days < diskFullWarningDays {
 			return fmt.Sprintf("%s, loses %s a day, and will be full within %d days", left, diskSize(loss), max(2, days+1))
 		}
 	}
-	if free < min(size/10, plenty) {
+	if free < min(size/10, ampleFreeBytes) {
 		return left
 	}
 	return ""
 }
 
-// dailyLoss is a median, so that one large import is no trend. It is 0 until there are days enough.
+// dailyLoss returns the median loss of free bytes per day, so one large import is not a trend. It returns 0 until minTrendDays have passed.
 func (f Filling) dailyLoss() int64 {
-	if len(f.lows) < leastDays {
+	if len(f.dailyMinimums) < minTrendDays {
 		return 0
 	}
 	var losses []int64
-	for i, low := range f.lows[1:] {
-		losses = append(losses, f.lows[i]-low)
+	for i, low := range f.dailyMinimums[1:] {
+		losses = append(losses, f.dailyMinimums[i]-low)
 	}
 	slices.Sort(losses)
 	return losses[(len(losses)-1)/2]

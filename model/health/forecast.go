@@ -9,7 +9,7 @@ import (
 	"github.com/isonomia-mesh/isonomia/model/state"
 )
 
-// Forecast says in sentences what a quorum that is left would mean.
+// Forecast explains to the user whether the cluster would keep its quorum with q's voters, and what losing the quorum would mean.
 func (q Quorum) Forecast() string {
 	count := fmt.Sprintf("%d of %d voters would be up, and %d are needed", q.Up, q.Voters, q.Needed())
 	switch {
@@ -24,7 +24,7 @@ func (q Quorum) Forecast() string {
 		"On the remaining nodes, services would keep serving unless they need a lease (a permission that the leader renews)."
 }
 
-// WithoutQuorum returns what becomes of a system if the nodes that are down in s take the quorum with them.
+// WithoutQuorum predicts which of a system's instances keep serving if the nodes that are down in s cost the cluster its quorum.
 func WithoutQuorum(s *state.State, system string) plan.Plan {
 	p := plan.Plan{System: system, Base: s.Systems.At(system).Generation}
 	for _, r := range s.SystemInstances(system) {
@@ -32,12 +32,12 @@ func WithoutQuorum(s *state.State, system string) plan.Plan {
 			continue
 		}
 		change := plan.Change{Action: plan.ActKeep, Service: r.Service, Node: r.Node, Index: r.ShownIndex(), Reasons: []string{"the instance keeps serving"}}
-		if why := endsWithoutQuorum(s, r); why != "" {
+		if why := stopReasonWithoutQuorum(s, r); why != "" {
 			change.Action, change.Reasons = plan.ActStop, []string{why}
 		}
 		p.Changes = append(p.Changes, change)
 		for _, on := range r.DependsOn {
-			if d, ok := s.Dependency(on); ok && change.Action == plan.ActKeep && endsWithoutQuorum(s, d) != "" {
+			if d, ok := s.Dependency(on); ok && change.Action == plan.ActKeep && stopReasonWithoutQuorum(s, d) != "" {
 				p.Warnings = append(p.Warnings, fmt.Sprintf("%s on %s would run without its dependency %s on %s", r.Label(), s.NodeName(r.Node), d.Service, s.NodeName(d.Node)))
 			}
 		}
@@ -48,7 +48,7 @@ func WithoutQuorum(s *state.State, system string) plan.Plan {
 	return p
 }
 
-func endsWithoutQuorum(s *state.State, r state.Instance) string {
+func stopReasonWithoutQuorum(s *state.State, r state.Instance) string {
 	server := r.FailoverKey()
 	switch awaited := s.Replication.At(server).Nodes(state.CatchingUp, state.Sync); {
 	case s.Nodes.At(r.Node).Down && !state.Leased(s, r):
@@ -57,7 +57,7 @@ func endsWithoutQuorum(s *state.State, r state.Instance) string {
 		return "its node is down, and the instance cannot be replaced without a leader"
 	case slices.ContainsFunc(awaited, func(node string) bool { return s.Nodes.At(node).Down }):
 		return "a replica is down, and the primary cannot " + plan.WriteNoun(server) + " without that replica while the cluster has no leader"
-	case len(awaited) > 0 && s.PolicyOf(server).FailsOver() && !r.IsJob(): // its replicas promise not to take its place
+	case len(awaited) > 0 && s.PolicyOf(server).FailsOver() && !r.IsJob(): // it keeps serving: its replicas promise not to take over
 	case state.Leased(s, r):
 		return "its lease (the permission to run) expires, because no leader renews the lease"
 	case r.IsJob():
@@ -66,7 +66,7 @@ func endsWithoutQuorum(s *state.State, r state.Instance) string {
 	return ""
 }
 
-// Unstoppable returns a warning for each instance that a plan takes from a node that cannot be told.
+// Unstoppable returns a warning for each instance that the plan would stop, but that may keep running because its node is down.
 func Unstoppable(s *state.State, p plan.Plan) (warnings []string) {
 	keys := slices.Clone(p.Gone)
 	for _, halt := range p.Halts {
@@ -75,7 +75,7 @@ func Unstoppable(s *state.State, p plan.Plan) (warnings []string) {
 		}
 	}
 	for _, key := range keys {
-		if r := s.Instances.At(key); s.Nodes.At(r.Node).Down && mayRunOn(s, r) {
+		if r := s.Instances.At(key); s.Nodes.At(r.Node).Down && mayStillRun(s, r) {
 			warnings = append(warnings, fmt.Sprintf("%s may still be running on %s, which is down: Isonomia stops the instance when that node can be reached again", r.Label(), s.NodeName(r.Node)))
 		}
 	}

@@ -10,8 +10,8 @@ import (
 	"github.com/isonomia-mesh/isonomia/model/state"
 )
 
-// ForecastHosts says in sentences what visitors would lose if nodes failed or were drained. then is s with those nodes and,
-// if a quorum remains, after serving.Steered. p is what would become of the system's instances.
+// ForecastHosts returns warnings about the published hosts that clients could no longer reach if nodes failed or were drained. then is s after that
+// change and, if a quorum remains, after serving.Steered. p predicts what happens to the system's instances.
 func ForecastHosts(s, then *state.State, p plan.Plan) (warnings []string) {
 	for _, in := range s.Systems.At(p.System).Ingresses() {
 		for _, ip := range in.Floating {
@@ -20,7 +20,7 @@ func ForecastHosts(s, then *state.State, p plan.Plan) (warnings []string) {
 			}
 		}
 		for _, host := range in.Hosts {
-			for _, w := range []string{forecastPaths(s, then, p, in, host), forecastEntrances(s, then, p.System, in, host)} {
+			for _, w := range []string{forecastBackendLoss(s, then, p, in, host), forecastIngressNodeLoss(s, then, p.System, in, host)} {
 				if w != "" {
 					warnings = append(warnings, w)
 				}
@@ -30,11 +30,11 @@ func ForecastHosts(s, then *state.State, p plan.Plan) (warnings []string) {
 	return warnings
 }
 
-// forecastPaths tells of the first path that would lose all its services.
-func forecastPaths(s, then *state.State, p plan.Plan, in state.Ingress, host string) string {
+// forecastBackendLoss returns a warning about the first URL path of the host that would lose all its backend services, or "".
+func forecastBackendLoss(s, then *state.State, p plan.Plan, in state.Ingress, host string) string {
 	for _, path := range slices.Backward(in.Paths) { // the shortest prefix first
-		now := slices.IndexFunc(path.Backends, func(b state.IngressBackend) bool { return remains(s, plan.Plan{System: p.System}, b.Service) })
-		if now >= 0 && !slices.ContainsFunc(path.Backends, func(b state.IngressBackend) bool { return remains(then, p, b.Service) }) {
+		now := slices.IndexFunc(path.Backends, func(b state.IngressBackend) bool { return hasInstanceAfter(s, plan.Plan{System: p.System}, b.Service) })
+		if now >= 0 && !slices.ContainsFunc(path.Backends, func(b state.IngressBackend) bool { return hasInstanceAfter(then, p, b.Service) }) {
 			if path.Prefix != "/" {
 				host += path.Prefix
 			}
@@ -44,8 +44,8 @@ func forecastPaths(s, then *state.State, p plan.Plan, in state.Ingress, host str
 	return ""
 }
 
-// remains reports whether a service has an instance on a node that is up, after a plan.
-func remains(s *state.State, p plan.Plan, service string) bool {
+// hasInstanceAfter reports whether the service would still have an instance on a live node after the plan p.
+func hasInstanceAfter(s *state.State, p plan.Plan, service string) bool {
 	left := 0
 	for _, r := range s.ServiceInstances(p.System, service) {
 		if !r.Obsolete && r.Halted == "" && !s.Nodes.At(r.Node).Down {
@@ -64,15 +64,15 @@ func remains(s *state.State, p plan.Plan, service string) bool {
 	return left > 0
 }
 
-func forecastEntrances(s, then *state.State, system string, in state.Ingress, host string) string {
+func forecastIngressNodeLoss(s, then *state.State, system string, in state.Ingress, host string) string {
 	was, loss := serving.LossOf(s, system, in, host), serving.LossOf(then, system, in, host)
 	switch {
 	case loss.Total && !was.Total && !loss.ByDNS:
-		return fmt.Sprintf("clients could no longer reach %s: none of its ingress nodes could serve the host (%s)", host, namesOf(s, loss.Nodes))
+		return fmt.Sprintf("clients could no longer reach %s: none of its ingress nodes could serve the host (%s)", host, joinNodeNames(s, loss.Nodes))
 	case loss.Total && !was.Total:
-		return fmt.Sprintf("clients could no longer reach %s: its DNS records lead only to %s", host, namesOf(s, loss.Nodes))
+		return fmt.Sprintf("clients could no longer reach %s: its DNS records lead only to %s", host, joinNodeNames(s, loss.Nodes))
 	case len(loss.Nodes) > len(was.Nodes):
-		return fmt.Sprintf("some clients of %s would get no answer: the host's DNS records also lead to %s", host, namesOf(s, loss.Nodes))
+		return fmt.Sprintf("some clients of %s would get no answer: the host's DNS records also lead to %s", host, joinNodeNames(s, loss.Nodes))
 	}
 	arrival, verdicts := serving.ArrivalOf(then, in, host), serving.Nodes(then, system, in, host)
 	entries, balanced := serving.Entries(arrival), len(in.TrustedProxies) > 0
@@ -93,18 +93,18 @@ func forecastEntrances(s, then *state.State, system string, in state.Ingress, ho
 	case len(drained) > 0 && !others && balanced:
 		return fmt.Sprintf("clients could no longer reach %s: all its ingress nodes would fail the load balancer's health check", host)
 	case len(drained) > 0 && !others:
-		return fmt.Sprintf("%s is served only by %s: a drained node still serves clients, but not after the node leaves the cluster or is switched off", host, namesOf(s, drained))
+		return fmt.Sprintf("%s is served only by %s: a drained node still serves clients, but not after the node leaves the cluster or is switched off", host, joinNodeNames(s, drained))
 	case len(named) > 0:
-		return fmt.Sprintf("the DNS records of %s lead to %s: a drained node still serves clients, but not after the node leaves the cluster or is switched off", host, namesOf(s, named))
+		return fmt.Sprintf("the DNS records of %s lead to %s: a drained node still serves clients, but not after the node leaves the cluster or is switched off", host, joinNodeNames(s, named))
 	case len(left) > 0 && in.KeepsRecords() && len(in.Floating) == 0:
-		return fmt.Sprintf("the DNS records of %s would stop pointing to %s; some clients would still try the old address first for up to %s", host, namesOf(s, left), quantity.Duration(in.DNS.TTL))
+		return fmt.Sprintf("the DNS records of %s would stop pointing to %s; some clients would still try the old address first for up to %s", host, joinNodeNames(s, left), quantity.Duration(in.DNS.TTL))
 	case len(failing) > 0 && !balanced && (arrival.IsZero() || arrival.Elsewhere):
-		return fmt.Sprintf("clients of %s that connect to %s would get no answer; the cluster cannot tell whether the host's DNS records send any clients to those nodes", host, namesOf(s, failing))
+		return fmt.Sprintf("clients of %s that connect to %s would get no answer; the cluster cannot tell whether the host's DNS records send any clients to those nodes", host, joinNodeNames(s, failing))
 	}
 	return ""
 }
 
-// AbandonedWays warns of the ways that visitors take today, and that a plan's ingresses would no longer serve.
+// AbandonedWays warns if the plan's ingresses would stop serving something that clients use now: a node in the DNS records, or HTTPS.
 func AbandonedWays(s *state.State, p plan.Plan) (warnings []string) {
 	sys, before := s.Systems.At(p.System), map[string]state.Ingress{}
 	for _, in := range sys.Ingresses() {

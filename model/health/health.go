@@ -1,5 +1,5 @@
-// Package health lists what is wrong with a cluster now. Whatever reports trouble to people shows this list, and judges
-// nothing itself.
+// Package health computes the list of a cluster's current problems from State and from what the nodes observe, and decides which problems become
+// alerts. The status command, the dashboard, metrics and alerts all show this list, and add no checks of their own.
 package health
 
 import (
@@ -14,16 +14,16 @@ import (
 // Severity says how urgent a problem is.
 type Severity string
 
-// Severities.
+// The severities, from most to least urgent.
 const (
-	Critical Severity = "critical" // a service or the cluster does not work, or data have long had no copy
-	Warning  Severity = "warning"  // it works, with less than it should have
-	Info     Severity = "info"     // it works as it was set up, with a limit worth knowing
+	Critical Severity = "critical" // a service or the cluster does not work, or data has had no new copy for a long time
+	Warning  Severity = "warning"  // everything works, but with less redundancy or capacity than configured
+	Info     Severity = "info"     // everything works as configured, but the user should know of a limitation
 )
 
-var byUrgency = []Severity{Critical, Warning, Info}
+var severitiesByUrgency = []Severity{Critical, Warning, Info}
 
-var severities = map[Code]Severity{
+var defaultSeverities = map[Code]Severity{
 	NoQuorum: Critical, QuorumAtRisk: Warning, SingleVoter: Info,
 	NodeDown: Warning, NodeUnreachable: Warning, NodeAway: Info, NodeSick: Warning, DiskFilling: Warning, NodeFaulty: Critical, KeeperOutdated: Warning, ClockOffset: Warning,
 	DeploymentStuck: Warning, ServiceUnavailable: Critical, ServiceWaiting: Critical, InstancesMissing: Warning,
@@ -44,82 +44,83 @@ var severities = map[Code]Severity{
 	RecoveryKeyUnconfirmed: Info, RecoveryKeyReplaced: Warning,
 }
 
-// Problem is one thing that is wrong.
+// Problem is one fault of the cluster, a node or a service, as listed by isonomia status.
 type Problem struct {
 	Code     Code
 	Severity Severity
-	System   string // "" if it concerns the cluster
+	System   string // empty if the problem concerns the whole cluster
 	Service  string
-	Node     string    // name
-	Subject  string    // what else tells it from others, such as the name of a remote
+	Node     string    // the node's name, not its id
+	Subject  string    // distinguishes problems with the same code, such as the name of a backup remote
 	Since    time.Time // zero if unknown
 	Message  string
-	Hint     string // a command, without --system: package hint adds that
-	// HintSystem is the system that the Hint of a cluster's problem is for. Only those who may see that system learn its name.
+	Hint     string // a command to run next, without --system, which package hint adds
+	// HintSystem is the system to which Hint applies if the problem concerns the whole cluster. Only users who may see that system are shown its
+	// name.
 	HintSystem string
-	// Cause is the problem of the same list from which this one follows; nil if none is known. A cause has no Cause itself.
+	// Cause is the root cause of this problem, taken from the same list, or nil if none is known. A cause has no Cause itself.
 	Cause *Problem
 
-	timesOut bool // something takes too long, as on a starved node
+	timesOut bool // the problem is a timeout, so an overloaded node may be its cause
 }
 
-// Observations is what a node knows besides State.
+// Observations is the input of Problems that is not in the replicated State: what this node has measured or been told by other nodes.
 type Observations struct {
 	Now    time.Time
 	Self   string // node id
-	Leader string // node id; "" = none
-	// LeaderHeard is when a node without a leader last heard one; zero if unknown.
+	Leader string // node id, or empty if there is no leader
+	// LeaderHeard is when this node last heard from a leader, if it has none now. It is zero if unknown.
 	LeaderHeard time.Time
 	Voters      []string            // node ids; nil if unknown
-	Nodes       map[string]Node     // by id
-	Instances   map[string]Instance // by key; no entry if its node said nothing about it
-	// Systems has the systems to examine, each with the result of WantedBy.
+	Nodes       map[string]Node     // by node id
+	Instances   map[string]Instance // by instance key; no entry if the instance's node has not reported it
+	// Systems maps each system to check to its desired instance counts, as returned by WantedBy.
 	Systems map[string]Wanted
-	// Unanswered says why nodes cannot open shared ports, by reservation key and node name.
+	// Unanswered has the reasons why nodes cannot open shared ports, by the port's reservation key and then by node name.
 	Unanswered map[string]map[string]string
 	// Unheard has the ids of the nodes that were asked and did not answer.
 	Unheard map[string]bool
-	// Listeners has the HTTPS listeners, by node id.
+	// Listeners has the status of each node's HTTPS API listener, by node id.
 	Listeners map[string]Listener
-	// Proxies has what the nodes say about their proxies, by node id.
+	// Proxies has the status of each node's proxy process, by node id.
 	Proxies map[string]Proxy
-	// Visits is the leader's; zero if it has not answered.
+	// Visits has the results of the leader's probes of published hosts and ports. It is zero if the leader has not answered.
 	Visits serving.Visits
-	// Requests has the requests to published services, by RequestAges.
+	// Requests has the request counts of published services, for each period of RequestAges.
 	Requests Tallies
-	// Pressures has the last report of each node, by id; also of one that has fallen silent since.
+	// Pressures has each node's last report of resource pressure, by node id, even if the node has stopped answering since.
 	Pressures map[string]HeardPressure
-	// Lags and ReplicaObstacles are by the custody key of a server. An obstacle says why one node cannot have a replica.
+	// Lags and ReplicaObstacles are indexed by a replicated server's custody key. Each obstacle explains why one node cannot host a replica.
 	Lags             map[string]Lags
 	ReplicaObstacles map[string][]string
-	// MisplacedReplicas has the results of plan.Trust.MisplacedReplicas, by the same key.
+	// MisplacedReplicas has the results of plan.Trust.MisplacedReplicas, by the server's custody key.
 	MisplacedReplicas map[string][]string
-	// Remedies has the results of Remedies, by system. It is empty without a leader, when no action is possible.
+	// Remedies has the results of Remedies, by system. It is empty without a leader, because no remedy could be carried out then.
 	Remedies map[string][]Remedy
 }
 
-// Node is what was observed of a member.
+// Node is what the observing node knows about one member of the cluster, apart from State.
 type Node struct {
 	Silent      bool
-	GoneSince   time.Time // when the observer first saw it down or away in State
-	Sick        string    // why it takes nothing new
-	Fault       string    // why it no longer applies the log
+	GoneSince   time.Time // when the observing node first saw this node as down or away in State
+	Sick        string    // why the node accepts no new services, such as a full disk
+	Fault       string    // why the node no longer applies the raft log
 	ClockOffset time.Duration
 }
 
-// Instance is what a node says about one of its instances.
+// Instance is a node's report about one of the instances that it runs.
 type Instance struct {
 	Running   bool
 	Unhealthy bool
-	Done      bool // its last run has completed
+	Done      bool // the job's last run has completed
 	Trouble   string
 	Restarts  int
 	Started   time.Time
 	// SnapshotFailure is why the scheduled snapshot that is due could not be taken.
 	SnapshotFailure string
-	// Progressing says that its start takes long because of work on data.
+	// Progressing is true if the instance is slow to start because it is working on its data.
 	Progressing bool
-	// TimesOut says that its health check gets no answer in time, rather than a bad one.
+	// TimesOut is true if the instance's health check times out, rather than returning an error.
 	TimesOut bool
 	// Mirror is nil unless the instance is a mirror's primary.
 	Mirror *Mirror
@@ -127,7 +128,7 @@ type Instance struct {
 
 // Problems returns the problems of the cluster and of the observed systems, the most urgent first.
 func Problems(s *state.State, seen Observations) []Problem {
-	e := &examination{s: s.Still(), seen: seen}
+	e := &checker{s: s.Still(), seen: seen}
 	e.checkQuorum()
 	e.checkReceivers()
 	e.checkRecoveryKey()
@@ -146,40 +147,40 @@ func Problems(s *state.State, seen Observations) []Problem {
 	for _, r := range s.Remotes.All() {
 		e.checkRemote(r)
 	}
-	slices.SortFunc(e.found, compareProblems)
-	e.attribute()
-	slices.SortFunc(e.found, compareProblems) // a cause may have become more urgent
-	return e.found
+	slices.SortFunc(e.problems, compareProblems)
+	e.assignCauses()
+	slices.SortFunc(e.problems, compareProblems) // assignCauses may have raised the severity of a cause
+	return e.problems
 }
 
 func compareProblems(a, b Problem) int {
-	return cmp.Or(cmp.Compare(slices.Index(byUrgency, a.Severity), slices.Index(byUrgency, b.Severity)), cmp.Compare(a.System, b.System),
+	return cmp.Or(cmp.Compare(slices.Index(severitiesByUrgency, a.Severity), slices.Index(severitiesByUrgency, b.Severity)), cmp.Compare(a.System, b.System),
 		cmp.Compare(a.Service, b.Service), cmp.Compare(a.Node, b.Node), cmp.Compare(a.Code, b.Code), cmp.Compare(a.Message, b.Message))
 }
 
-type examination struct {
-	s     *state.State
-	seen  Observations
-	found []Problem
+type checker struct {
+	s        *state.State
+	seen     Observations
+	problems []Problem
 
-	repairing map[generationID]bool // the results of repairs
+	repairing map[generationID]bool // caches the results of isRepairGeneration
 }
 
-// neglect is how long data may go without a new copy that is due, before that is critical.
-const neglect = 24 * time.Hour
+// criticalCopyDelay is how long a snapshot or backup may be overdue before the problem becomes critical.
+const criticalCopyDelay = 24 * time.Hour
 
-// severityOfGap returns that of a problem for which no new copies have been made since a time.
-func (e *examination) severityOfGap(since time.Time) Severity {
-	if !since.IsZero() && e.seen.Now.Sub(since) > neglect {
+// severityOfMissingCopies returns the severity of a problem that has prevented new snapshots or backups since the given time.
+func (e *checker) severityOfMissingCopies(since time.Time) Severity {
+	if !since.IsZero() && e.seen.Now.Sub(since) > criticalCopyDelay {
 		return Critical
 	}
 	return Warning
 }
 
-func (e *examination) add(p Problem) {
+func (e *checker) add(p Problem) {
 	if p.Code == BackupTooOld || p.Code == SnapshotFailing || p.Code == ArchiveStuck {
-		p.Severity = cmp.Or(p.Severity, e.severityOfGap(p.Since))
+		p.Severity = cmp.Or(p.Severity, e.severityOfMissingCopies(p.Since))
 	}
-	p.Severity = cmp.Or(p.Severity, severities[p.Code])
-	e.found = append(e.found, p)
+	p.Severity = cmp.Or(p.Severity, defaultSeverities[p.Code])
+	e.problems = append(e.problems, p)
 }

@@ -6,8 +6,8 @@ import (
 	"github.com/isonomia-mesh/isonomia/model/state"
 )
 
-// displacedBy has the codes that take the place of another one in the list, without anything having become better.
-var displacedBy = map[Code][]Code{
+// supersededBy maps a problem code to the codes that can replace it in the list of problems although nothing has improved.
+var supersededBy = map[Code][]Code{
 	InstanceUnhealthy:  {InstanceCrashing, InstanceFailed},
 	InstanceCrashing:   {InstanceUnhealthy, InstanceFailed},
 	InstanceFailed:     {InstanceUnhealthy, InstanceCrashing},
@@ -27,8 +27,8 @@ var displacedBy = map[Code][]Code{
 	CertificateExpiring: {CertificateExpired},
 }
 
-// Hidden returns a test for alerts whose problems are not in present: might the problem still be there, unseen? A
-// node that says nothing also reports no trouble.
+// Hidden returns a function that reports whether an alert's problem may still exist although it is missing from present. For example, a node that
+// does not answer cannot report its problems.
 func Hidden(s *state.State, seen Observations, present []state.Alert) func(state.Alert) bool {
 	listed := map[[5]string]bool{}
 	key := func(code string, a state.Alert) [5]string {
@@ -37,7 +37,7 @@ func Hidden(s *state.State, seen Observations, present []state.Alert) func(state
 	for _, a := range present {
 		listed[key(a.Code, a)] = true
 	}
-	members, clocksDiffer := map[string]string{}, false // ids by name
+	members, clocksDiffer := map[string]string{}, false // members maps node names to ids
 	for id, n := range s.Nodes.Refs("") {
 		if !n.Left && !n.Removed {
 			members[n.Name] = id
@@ -51,17 +51,17 @@ func Hidden(s *state.State, seen Observations, present []state.Alert) func(state
 	return func(a state.Alert) bool {
 		id, member := members[a.Node]
 		switch {
-		case slices.ContainsFunc(displacedBy[Code(a.Code)], func(other Code) bool { return listed[key(string(other), a)] }):
+		case slices.ContainsFunc(supersededBy[Code(a.Code)], func(other Code) bool { return listed[key(string(other), a)] }):
 			return true
 		case a.Node != "" && !member:
 			return false
-		case Code(a.Code) == ClockOffset && id == seen.Self: // it finds the clocks of the others wrong
+		case Code(a.Code) == ClockOffset && id == seen.Self: // a node with a wrong clock sees the other nodes' clocks as wrong
 			return clocksDiffer
-		case Code(a.Code) == HostUnreachable: // State tells of it, and not its node
+		case Code(a.Code) == HostUnreachable: // this problem is derived from State, so a silent node cannot hide it
 			return false
 		case Code(a.Code) == PortClosed && seen.Visits.Doors.InDoubt(), Code(a.Code) == RedirectLoop && seen.Visits.Loops.InDoubt():
 			return true
-		case (Code(a.Code) == RequestsFailing || Code(a.Code) == SiteSlow) && lacksRequests(s, seen, a.System):
+		case (Code(a.Code) == RequestsFailing || Code(a.Code) == SiteSlow) && lacksRequestCounts(s, seen, a.System):
 			return true
 		case a.Service == "" || Code(a.Code) == PortUnanswered:
 			return member && silent(id)
@@ -70,13 +70,13 @@ func Hidden(s *state.State, seen Observations, present []state.Alert) func(state
 			if member {
 				return !r.Obsolete && r.Node == id && silent(id)
 			}
-			return !s.Nodes.At(r.Node).Down && silent(r.Node) // such an instance counts as serving
+			return !s.Nodes.At(r.Node).Down && silent(r.Node) // an instance on a silent node that is not down counts as serving
 		})
 	}
 }
 
-// lacksRequests reports whether a node that is up and lets visitors in to a system has not said how they fare.
-func lacksRequests(s *state.State, seen Observations, system string) bool {
+// lacksRequestCounts reports whether one of the system's ingress nodes is up but has not reported its request counts.
+func lacksRequestCounts(s *state.State, seen Observations, system string) bool {
 	for id := range seen.Unheard {
 		n := s.Nodes.At(id)
 		if !n.Down && slices.ContainsFunc(s.Systems.At(system).Ingresses(), func(in state.Ingress) bool { return n.Serves(system, in) }) {

@@ -10,30 +10,30 @@ import (
 	"github.com/isonomia-mesh/isonomia/model/state"
 )
 
-// This file compares the holders of a service's newest snapshot with the copies that its model asks for.
+// This file checks that a service's newest snapshot is stored on as many nodes as its copies setting asks for.
 
 const (
-	// A copy may take copyGrace, and the time for its bytes at slowCopy a second.
-	copyGrace = time.Minute
-	slowCopy  = 5 << 20
-	// missedCopies is how many snapshots in a row show that copying fails, although none is kept for long.
-	missedCopies = 5
+	// Copying a snapshot to another node may take copyGrace, plus the time to transfer its size at minCopyBytesPerSecond.
+	copyGrace             = time.Minute
+	minCopyBytesPerSecond = 5 << 20
+	// missedCopiesThreshold is how many consecutive snapshots must lack copies to show that copying fails, even if each is deleted soon.
+	missedCopiesThreshold = 5
 
-	tooFewNodes = "the cluster has too few nodes; add a node, or lower the copies setting"
+	tooFewNodesMessage = "the cluster has too few nodes; add a node, or lower the copies setting"
 )
 
-func (e *examination) checkHolders(r *state.Instance) {
+func (e *checker) checkSnapshotCopies(r *state.Instance) {
 	wanted := e.s.PolicyOf(r.CustodyKey()).Copies
 	if wanted < 2 {
 		e.checkSecondCopy(r)
 		return
 	}
-	newest, exists := e.newestOwn(r.CustodyKey())
+	newest, exists := e.newestOwnSnapshot(r.CustodyKey())
 	if !exists {
 		e.checkFirstSnapshot(r, wanted)
 		return
 	}
-	has := e.copiesOf(r.CustodyKey())[newest.Generation]
+	has := e.countCopiesBySnapshot(r.CustodyKey())[newest.Generation]
 	if has >= wanted {
 		return
 	}
@@ -43,10 +43,10 @@ func (e *examination) checkHolders(r *state.Instance) {
 	if hasRoom && !e.isCopyOverdue(r, newest, wanted) {
 		return
 	}
-	p := Problem{Code: CopiesMissing, System: r.System, Service: r.Service, Hint: seeMembers}
-	why := reasons(gaps)
+	p := Problem{Code: CopiesMissing, System: r.System, Service: r.Service, Hint: membersHint}
+	why := joinReasons(gaps)
 	if has+len(gaps) < wanted {
-		why = tooFewNodes
+		why = tooFewNodesMessage
 	}
 	if e.wasAlwaysOneNode() {
 		p.Severity = Info
@@ -55,11 +55,11 @@ func (e *examination) checkHolders(r *state.Instance) {
 	e.add(p)
 }
 
-func (e *examination) wasAlwaysOneNode() bool { return e.members() == 1 && e.s.Removed.Len() == 0 }
+func (e *checker) wasAlwaysOneNode() bool { return e.countMembers() == 1 && e.s.Removed.Len() == 0 }
 
-// checkFirstSnapshot reports data that are to have copies, and have no snapshot to copy.
-func (e *examination) checkFirstSnapshot(r *state.Instance, wanted int) {
-	isArchived := r.Replicates || r.Server() != "" // see archiveProblem
+// checkFirstSnapshot reports a service that should have copies of its data on other nodes, but has no snapshot to copy yet.
+func (e *checker) checkFirstSnapshot(r *state.Instance, wanted int) {
+	isArchived := r.Replicates || r.Server() != "" // archiveProblem reports these servers
 	isSavedAtSleep := r.OnDemand != nil && r.OnDemand.Stored
 	hasRun := r.Phase == state.Active || r.Slept || state.RestsWithData(e.s, *r)
 	if isArchived || isSavedAtSleep || !hasRun {
@@ -68,14 +68,14 @@ func (e *examination) checkFirstSnapshot(r *state.Instance, wanted int) {
 	p := Problem{Code: CopiesMissing, System: r.System, Service: r.Service, Hint: "isonomia snapshot " + r.Service}
 	var why string
 	switch due, scheduled := plan.NextSnapshot(e.s, *r); {
-	case e.members() < wanted:
-		why = tooFewNodes
-		p.Hint = seeMembers
+	case e.countMembers() < wanted:
+		why = tooFewNodesMessage
+		p.Hint = membersHint
 	case plan.SnapshotInterval(e.s, r.System, r.Service) == 0:
 		why = "only snapshots are copied to other nodes, and no snapshot is scheduled; set every to an interval such as 1h"
 	case !scheduled:
 		why = "the service gets no scheduled snapshot while it is stopped"
-	case e.seen.Now.Sub(r.At) < copyGrace || due.Before(e.seen.Now): // see scheduleProblem
+	case e.seen.Now.Sub(r.At) < copyGrace || due.Before(e.seen.Now): // scheduleProblem reports an overdue snapshot
 		return
 	default:
 		why = "the service's first snapshot is due at " + due.UTC().Format("2006-01-02 15:04 UTC")
@@ -88,14 +88,14 @@ func (e *examination) checkFirstSnapshot(r *state.Instance, wanted int) {
 	e.add(p)
 }
 
-// checkSecondCopy says why other managers have no recent second copy.
-func (e *examination) checkSecondCopy(r *state.Instance) {
+// checkSecondCopy reports a service whose default second copy, an hourly snapshot on another manager node, is missing or out of date.
+func (e *checker) checkSecondCopy(r *state.Instance) {
 	if !e.s.PolicyOf(r.CustodyKey()).SecondCopy || r.Phase != state.Active || e.s.Nodes.At(r.Node).Down || !e.hasOtherManager(r.Node) {
 		return
 	}
 	why := "no other manager node has enough free disk space. " + plan.RemedyForObstacle(e.s, r.InstanceSpec, budget.NoRoom)
 	if id := plan.SecondHolder(e.s, r.System, r.Service); id != "" {
-		newest, exists := e.newestOwn(r.CustodyKey())
+		newest, exists := e.newestOwnSnapshot(r.CustodyKey())
 		if !exists || state.HeldByOther(e.s, newest, r.Node) || e.s.Nodes.At(id).Down || !e.isCopyOverdue(r, newest, 2) {
 			return
 		}
@@ -105,7 +105,7 @@ func (e *examination) checkSecondCopy(r *state.Instance) {
 		Message: withReason(r.Service+" gets no new second copy of its data on another node", why)})
 }
 
-func (e *examination) hasOtherManager(node string) bool {
+func (e *checker) hasOtherManager(node string) bool {
 	for id, n := range e.s.Nodes.All() {
 		if id != node && plan.MayHoldSecondCopies(n) {
 			return true
@@ -114,13 +114,13 @@ func (e *examination) hasOtherManager(node string) bool {
 	return false
 }
 
-func (e *examination) newestOwn(component string) (state.Snapshot, bool) {
+func (e *checker) newestOwnSnapshot(component string) (state.Snapshot, bool) {
 	return e.s.NewestOwn(component, func(state.Snapshot) bool { return true })
 }
 
-// copiesOf counts the holders of a component's snapshots, by generation. Those that are down count: their disks may be sound, and
-// they have a problem of their own. A backup does not, for copies asks for nodes.
-func (e *examination) copiesOf(component string) map[uint64]int {
+// countCopiesBySnapshot counts the copies of each of a component's snapshots, by generation. Nodes that are down count, because their disks may be
+// intact and they are reported separately. Backups do not count, because the copies setting is about nodes.
+func (e *checker) countCopiesBySnapshot(component string) map[uint64]int {
 	count := map[uint64]int{}
 	for _, x := range e.s.Copies(component) {
 		isKept := x.Remote != "" || e.s.IsMember(x.Node) && !e.s.Nodes.At(x.Node).Left
@@ -131,10 +131,11 @@ func (e *examination) copiesOf(component string) map[uint64]int {
 	return count
 }
 
-// isCopyOverdue goes by all snapshots since the last one with enough copies. With a short schedule, the newest is always young.
-func (e *examination) isCopyOverdue(r *state.Instance, newest state.Snapshot, wanted int) bool {
+// isCopyOverdue reports whether copying has been behind for too long. It considers all snapshots since the last one with enough copies, because with
+// frequent snapshots the newest is always recent.
+func (e *checker) isCopyOverdue(r *state.Instance, newest state.Snapshot, wanted int) bool {
 	since := newest.At
-	copies := e.copiesOf(r.CustodyKey())
+	copies := e.countCopiesBySnapshot(r.CustodyKey())
 	var safe state.Snapshot
 	for _, snap := range slices.Backward(e.s.ComponentSnapshots(r.CustodyKey())) {
 		if !snap.Kind().ServesTakeOver() {
@@ -146,18 +147,18 @@ func (e *examination) isCopyOverdue(r *state.Instance, newest state.Snapshot, wa
 		}
 		since = snap.At
 	}
-	if wasKept := safe.Generation > 0; wasKept && newest.Generation-safe.Generation >= missedCopies {
+	if wasKept := safe.Generation > 0; wasKept && newest.Generation-safe.Generation >= missedCopiesThreshold {
 		since = safe.At
-	} else if !wasKept && newest.Kind() == state.SnapshotRoutine { // its earlier steps were dropped
+	} else if !wasKept && newest.Kind() == state.SnapshotRoutine { // earlier snapshots of this WAL chain were deleted
 		since = newest.Archive.From
 	}
-	in, _ := e.s.Intent(r.System, e.s.Systems.At(r.System).Intent) // it may have asked for more copies
-	patience := copyGrace + time.Duration(newest.Size/slowCopy)*time.Second
+	in, _ := e.s.Intent(r.System, e.s.Systems.At(r.System).Intent) // the latest deployment may have raised the number of copies
+	patience := copyGrace + time.Duration(newest.Size/minCopyBytesPerSecond)*time.Second
 	return min(e.seen.Now.Sub(since), e.seen.Now.Sub(in.At)) > patience
 }
 
-// holderGaps says of each further member why it lacks a snapshot.
-func (e *examination) holderGaps(snap state.Snapshot) (gaps []gap) {
+// holderGaps returns, for each member that could store the snapshot but does not, the reason why.
+func (e *checker) holderGaps(snap state.Snapshot) (gaps []gap) {
 	for id, n := range e.s.Nodes.All() {
 		if n.Left || n.Removed || !n.Accepts(snap.System) || slices.Contains(snap.Holders, id) {
 			continue
@@ -176,15 +177,15 @@ func (e *examination) holderGaps(snap state.Snapshot) (gaps []gap) {
 	return gaps
 }
 
-// causeOfFewHolders returns why no further node takes a copy.
-func (q inquiry) causeOfFewHolders(p Problem) *Problem {
-	return first(q.s.ServiceInstances(p.System, p.Service), func(r state.Instance) *Problem {
-		newest, _ := q.newestOwn(r.CustodyKey())
+// causeOfMissingCopies returns the node problem that explains why a snapshot has too few copies.
+func (q causeFinder) causeOfMissingCopies(p Problem) *Problem {
+	return firstProblem(q.s.ServiceInstances(p.System, p.Service), func(r state.Instance) *Problem {
+		newest, _ := q.newestOwnSnapshot(r.CustodyKey())
 		if !state.HeldByOther(q.s, newest, "") {
-			return first(newest.Holders, q.absence)
+			return firstProblem(newest.Holders, q.findNodeAbsent)
 		}
 		return causeOfGaps(q.holderGaps(newest), func(g gap) *Problem {
-			return q.find(topic{node: q.s.NodeName(g.node)}, NodeDown, NodeUnreachable, NodeSick)
+			return q.find(problemKey{node: q.s.NodeName(g.node)}, NodeDown, NodeUnreachable, NodeSick)
 		})
 	})
 }

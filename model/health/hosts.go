@@ -11,12 +11,13 @@ import (
 	"github.com/isonomia-mesh/isonomia/model/state"
 )
 
-// asVisited returns a State in which those nodes are down that visitors do not reach. A proxy serves on without its agent.
-func (e *examination) asVisited() *state.State {
+// stateAsClientsSee returns a copy of State in which exactly the nodes that clients cannot reach are marked down. A node without its agent counts as
+// up if its proxy still serves.
+func (e *checker) stateAsClientsSee() *state.State {
 	var differing []string
 	for id, n := range e.s.Nodes.Refs("") {
 		gone := n.Down
-		if e.seen.Leader == "" { // nobody updates State
+		if e.seen.Leader == "" { // without a leader, n.Down is out of date
 			gone = n.Left || n.Removed || e.seen.Nodes[id].Silent
 		}
 		if (gone && !e.seen.Proxies[id].Alone) != n.Down {
@@ -26,21 +27,21 @@ func (e *examination) asVisited() *state.State {
 	return plan.WithNodes(e.s, func(n state.Node) state.Node { n.Down = !n.Down; return n }, differing...)
 }
 
-// Losses returns the messages of the problems that the hosts of an ingress would have if their services were up.
+// Losses returns a message for each host of the ingress that some clients cannot reach because of its nodes, even if its services are up.
 func Losses(s *state.State, seen Observations, system string, in state.Ingress) (messages []string) {
-	e := &examination{s: s, seen: seen}
-	e.checkHosts(e.asVisited(), system, in)
-	for _, p := range e.found {
+	e := &checker{s: s, seen: seen}
+	e.checkHosts(e.stateAsClientsSee(), system, in)
+	for _, p := range e.problems {
 		messages = append(messages, p.Message)
 	}
 	return messages
 }
 
-// checkHosts runs after checkSystem, whose problems it does not repeat.
-func (e *examination) checkHosts(visited *state.State, system string, in state.Ingress) {
+// checkHosts reports published hosts that clients cannot reach. It must run after checkSystem, so it can skip an ingress whose services are all down.
+func (e *checker) checkHosts(visited *state.State, system string, in state.Ingress) {
 	down := 0
 	for _, b := range in.Backends() {
-		if slices.ContainsFunc(e.found, func(p Problem) bool {
+		if slices.ContainsFunc(e.problems, func(p Problem) bool {
 			return (p.Code == ServiceUnavailable || p.Code == ServiceWaiting) && p.System == system && p.Service == b.Service
 		}) {
 			down++
@@ -55,7 +56,7 @@ func (e *examination) checkHosts(visited *state.State, system string, in state.I
 			continue
 		}
 		p := Problem{Code: HostUnreachable, System: system, Subject: host, Hint: "isonomia ingress", Since: e.goneSince(loss),
-			Message: describeLoss(visited, system, in, host, loss)}
+			Message: describeUnreachableHost(visited, system, in, host, loss)}
 		if !loss.Total {
 			p.Severity = Warning
 		}
@@ -66,8 +67,8 @@ func (e *examination) checkHosts(visited *state.State, system string, in state.I
 	}
 }
 
-// goneSince returns when the last node of a loss went; zero if that is unknown.
-func (e *examination) goneSince(loss serving.Loss) (last time.Time) {
+// goneSince returns when the last of the unreachable ingress nodes went down, or zero if that is unknown.
+func (e *checker) goneSince(loss serving.Loss) (last time.Time) {
 	for _, v := range loss.Nodes {
 		since := e.seen.Nodes[v.Node].GoneSince
 		if v.Kind != serving.Gone || since.IsZero() {
@@ -80,8 +81,8 @@ func (e *examination) goneSince(loss serving.Loss) (last time.Time) {
 	return last
 }
 
-// describeLoss names the reasons, and where the host's name could lead instead.
-func describeLoss(s *state.State, system string, in state.Ingress, host string, loss serving.Loss) string {
+// describeUnreachableHost explains why clients cannot reach a host, and names a node to which its DNS records could point instead.
+func describeUnreachableHost(s *state.State, system string, in state.Ingress, host string, loss serving.Loss) string {
 	var all []gap
 	for _, v := range loss.Nodes {
 		all = append(all, gap{why: v.Why(s)})
@@ -91,13 +92,13 @@ func describeLoss(s *state.State, system string, in state.Ingress, host string, 
 		what = host + " serves only some of its clients"
 	}
 	if !loss.ByDNS {
-		return what + ": " + reasons(all)
+		return what + ": " + joinReasons(all)
 	}
 	way := "its DNS records lead"
 	if len(in.Floating) > 0 {
 		way = "its floating address leads"
 	}
-	text := fmt.Sprintf("%s: %s to %s, and %s", what, way, namesOf(s, loss.Nodes), reasons(all))
+	text := fmt.Sprintf("%s: %s to %s, and %s", what, way, joinNodeNames(s, loss.Nodes), joinReasons(all))
 	for _, v := range serving.Nodes(s, system, in, host) {
 		if n := s.Nodes.At(v.Node); v.Kind == "" {
 			return fmt.Sprintf("%s; %s (%s) could serve the host instead", text, n.Name, n.Host)
@@ -106,9 +107,9 @@ func describeLoss(s *state.State, system string, in state.Ingress, host string, 
 	return text
 }
 
-func namesOf(s *state.State, verdicts []serving.Verdict) string {
+func joinNodeNames(s *state.State, verdicts []serving.Verdict) string {
 	var names []string
-	for _, v := range verdicts[:min(len(verdicts), maxReasons)] {
+	for _, v := range verdicts[:min(len(verdicts), maxItemsInMessage)] {
 		names = append(names, s.NodeName(v.Node))
 	}
 	if more := len(verdicts) - len(names); more > 0 {

@@ -2,9 +2,9 @@ package health
 
 import "github.com/isonomia-mesh/isonomia/model/state"
 
-// checkRecoveryKey tells of a key that may be lost with the site. That is only worth knowing until backups depend on the
-// key, or the cluster has replaced the one that its operator relies on.
-func (e *examination) checkRecoveryKey() {
+// checkRecoveryKey reports a recovery key that nobody has confirmed saving outside the cluster. The severity is only Info until backups depend on the
+// key, or the cluster has replaced the key that the operator saved.
+func (e *checker) checkRecoveryKey() {
 	r := e.s.Cluster.Recovery
 	if e.s.Version < state.KeysVersion || !r.Confirmed.IsZero() {
 		return

@@ -26,9 +26,9 @@ func TestRecoveryKeyProblems(t *testing.T) {
 		if s.Cluster.Recovery = test.key; test.remote {
 			s.Remotes = s.Remotes.Set("far", state.Remote{})
 		}
-		e, got := examination{s: s}, ""
+		e, got := checker{s: s}, ""
 		e.checkRecoveryKey()
-		for _, p := range e.found {
+		for _, p := range e.problems {
 			got += fmt.Sprintln(p.Severity, p.Code, p.Message)
 		}
 		if !regexp.MustCompile(test.want).MatchString(got) {

@@ -9,11 +9,11 @@ import (
 	"github.com/isonomia-mesh/isonomia/model/state"
 )
 
-// checkLosses reports data that went with a node, and take-overs that may have dropped writes.
-func (e *examination) checkLosses(system string) {
+// checkLosses reports data that was lost with a removed node, and failovers that may have dropped writes.
+func (e *checker) checkLosses(system string) {
 	for component := range e.s.Custody.Refs(system + "/") {
 		if e.s.IsLost(component) {
-			e.add(lostData(e.s, component))
+			e.add(dataLostProblem(e.s, component))
 		}
 	}
 	for _, loss := range e.s.Losses.Prefix(system + "/") {
@@ -27,18 +27,18 @@ func (e *examination) checkLosses(system string) {
 	}
 }
 
-// lostData never hints at an empty start, for hints are pasted.
-func lostData(s *state.State, component string) Problem {
+// dataLostProblem describes lost data. Its hint never suggests starting empty, because users paste hints without thinking.
+func dataLostProblem(s *state.State, component string) Problem {
 	system, service, _ := state.SplitCustodyKey(component)
 	node := s.Custody.At(component).LostWith
 	list := "isonomia snapshots --copies " + service
 	p := Problem{Code: DataLost, System: system, Service: service, Since: s.Removed.At(node).At, Hint: list}
 	outlook := "the service waits until you restore it from a stray snapshot (one that is never used automatically) or from an import, or without data by using --empty"
 	if best, _ := s.Successor(component, node); best.Unlisted {
-		outlook = fmt.Sprintf("remote %s has a backup from %s", best.Remote, clock(best.At))
+		outlook = fmt.Sprintf("remote %s has a backup from %s", best.Remote, formatUTC(best.At))
 		p.Hint = reconcile.FromBackupCommand(service, best)
 	} else if best.IsStored() {
-		outlook = fmt.Sprintf("snapshot %d of %s has the data as of %s", best.Snapshot.Generation, best.Snapshot.Service, clock(best.At))
+		outlook = fmt.Sprintf("snapshot %d of %s has the data as of %s", best.Snapshot.Generation, best.Snapshot.Service, formatUTC(best.At))
 		p.Hint = fmt.Sprintf("isonomia restore %s@%d", best.Snapshot.Service, best.Snapshot.Generation)
 	}
 	if !isPlaced(s, system, service) {
@@ -49,11 +49,11 @@ func lostData(s *state.State, component string) Problem {
 	return p
 }
 
-// DescribeLoss says which writes a service lacks, and where they are.
+// DescribeLoss explains which writes a service lost in a failover, and whether the old node's data has been saved.
 func DescribeLoss(s *state.State, loss state.Loss) string {
 	_, service, _ := state.SplitCustodyKey(loss.Component)
 	node := s.NodeName(loss.Node)
-	what := fmt.Sprintf("%s continued on another node without the data that %s wrote after %s", service, node, clock(loss.Since))
+	what := fmt.Sprintf("%s continued on another node without the data that %s wrote after %s", service, node, formatUTC(loss.Since))
 	if loss.Base == "" {
 		what = fmt.Sprintf("%s continued from a replica that may be missing %ss made on %s", service, plan.WriteNoun(loss.Component), node)
 	}
@@ -68,4 +68,4 @@ func DescribeLoss(s *state.State, loss state.Loss) string {
 	return fmt.Sprintf("%s: %s has not yet saved its old data as a snapshot", what, node)
 }
 
-func clock(t time.Time) string { return t.UTC().Format("2006-01-02 15:04:05 UTC") }
+func formatUTC(t time.Time) string { return t.UTC().Format("2006-01-02 15:04:05 UTC") }

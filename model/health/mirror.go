@@ -9,41 +9,42 @@ import (
 )
 
 const (
-	// mirrorPatience is how long a copy may stand still, and how long the log may take to release held writes.
-	mirrorPatience = 30 * time.Second
-	// mirrorFull is the room below which writes begin to fail.
-	mirrorFull = 16 << 20
+	// mirrorStallTimeout is how long copying to a mirror's replica may stall, or writes may wait for the cluster to drop the replica, before it is
+	// reported.
+	mirrorStallTimeout = 30 * time.Second
+	// mirrorFullBytes is the free space below which writes to a mirrored disk begin to fail.
+	mirrorFullBytes = 16 << 20
 )
 
-// Mirror is what the node of a mirror's primary observes.
+// Mirror is the status of a mirrored disk, as reported by the node of its primary.
 type Mirror struct {
 	Size    int64  `json:"size"`
 	Used    int64  `json:"used"`
 	Free    int64  `json:"free"`
-	Cramped string `json:"cramped,omitempty"` // why it does not grow, although it should
-	Held    bool   `json:"held,omitempty"`    // writes wait
-	// Unchanged is how long Held and the Lag of its replica have been as they are.
+	Cramped string `json:"cramped,omitempty"` // why the disk cannot grow, although it needs to
+	Held    bool   `json:"held,omitempty"`    // writes are blocked, waiting for the replica
+	// Unchanged is how long neither Held nor the replica's Lag has changed.
 	Unchanged time.Duration `json:"unchanged,omitempty"`
 	// Comparison is nil unless the two copies are being compared.
 	Comparison *Comparison `json:"comparison,omitempty"`
 }
 
-// Comparison says how far the copies of a mirror have been compared.
+// Comparison is the progress of the check that a mirror's two copies are identical.
 type Comparison struct {
-	Done    int64  `json:"done"`              // bytes
-	Failure string `json:"failure,omitempty"` // why it does not get on
+	Done    int64  `json:"done"`              // bytes compared so far
+	Failure string `json:"failure,omitempty"` // why the comparison makes no progress
 }
 
-// PercentCopied returns how much of the disk a replica has. It is 100 only if nothing is left.
+// PercentCopied returns the percentage of the mirrored disk that has been copied to the replica. It is 100 only if copying is complete.
 func (m Mirror) PercentCopied(lag Lag) int {
 	return int(100 * max(m.Size-lag.Bytes, 0) / max(m.Size, 1))
 }
 
-// SlowMirror returns a warning if the round trip between two nodes would cost a mirror's programs more than a slow disk does.
+// SlowMirror returns a warning if the network round trip between two nodes would make writes to a mirror slower than a slow disk.
 func SlowMirror(primary, replica string, roundTrip time.Duration) []string {
 	const (
 		noticeable    = 10 * time.Millisecond
-		tripsOfSQLite = 5 // for a transaction in its default journal mode
+		tripsOfSQLite = 5 // round trips per SQLite transaction, in its default journal mode
 	)
 	if roundTrip < noticeable {
 		return nil
@@ -53,22 +54,22 @@ func SlowMirror(primary, replica string, roundTrip time.Duration) []string {
 		"If that is too slow, place the services on nodes that are closer to each other", primary, replica, roundTrip, tripsOfSQLite*roundTrip)}
 }
 
-// checkRoom reports a mirror that should have grown.
-func (e *examination) checkRoom(r state.Instance) {
+// checkMirrorSpace reports a mirrored disk that needs to grow but cannot.
+func (e *checker) checkMirrorSpace(r state.Instance) {
 	m := e.seen.Instances[r.Key].Mirror
 	if m == nil || m.Cramped == "" {
 		return
 	}
 	p := Problem{Code: MirrorFilling, System: r.System, Service: r.Service, Hint: "isonomia df",
 		Message: withReason(fmt.Sprintf("the mirrored disk has %d MiB free, and cannot grow", m.Free>>20), m.Cramped)}
-	if m.Free < mirrorFull {
+	if m.Free < mirrorFullBytes {
 		p.Severity = Critical
 	}
 	e.add(p)
 }
 
-// checkComparison reports copies that differ, or that cannot be compared.
-func (e *examination) checkComparison(r state.Instance, all state.Replication) {
+// checkComparison reports a mirror whose two copies differ, or cannot be compared.
+func (e *checker) checkComparison(r state.Instance, all state.Replication) {
 	if m := e.seen.Instances[r.Key].Mirror; m != nil && m.Comparison != nil && m.Comparison.Failure != "" {
 		e.add(Problem{Code: MirrorUncompared, System: r.System, Service: r.Service, Hint: logsHint(r.InstanceSpec, ""),
 			Message: withReason("the two copies of the mirror cannot be compared", m.Comparison.Failure)})
@@ -91,8 +92,8 @@ func (e *examination) checkComparison(r state.Instance, all state.Replication) {
 	}
 }
 
-// unmountableMirror names what is left when the primary's disk does not mount: the other copy, and the snapshots.
-func unmountableMirror(s *state.State, r *state.Instance) Problem {
+// unmountableMirrorProblem reports a mirrored disk that does not mount, and lists what can replace it: the other node's copy, and snapshots.
+func unmountableMirrorProblem(s *state.State, r *state.Instance) Problem {
 	all := s.Replication.At(r.CustodyKey())
 	p := Problem{Code: PrimaryFailing, System: r.System, Service: r.Service, Hint: "isonomia restore --take-over --dry-run"}
 	other := "There is no other copy of the mirrored disk"
@@ -105,11 +106,11 @@ func unmountableMirror(s *state.State, r *state.Instance) Problem {
 	case len(all.Replicas) > 0:
 		other = "The mirror's other copy, on " + s.NodeName(all.Replicas[0].Node) + ", has failed too"
 	}
-	p.Message = fmt.Sprintf("%s. %s. %s. RUNBOOK.md explains how to repair the disk", withReason("the mirror does not mount on "+s.NodeName(all.Primary), all.Failure), other, newestSnapshotsOn(s, r.CustodyKey()))
+	p.Message = fmt.Sprintf("%s. %s. %s. RUNBOOK.md explains how to repair the disk", withReason("the mirror does not mount on "+s.NodeName(all.Primary), all.Failure), other, describeNewestSnapshots(s, r.CustodyKey()))
 	return p
 }
 
-func newestSnapshotsOn(s *state.State, mirror string) string {
+func describeNewestSnapshots(s *state.State, mirror string) string {
 	var found []string
 	for _, component := range s.Carried(mirror) {
 		if best, _ := s.Copies(component).Best(state.Copy.Loads); best.IsStored() {
@@ -122,34 +123,34 @@ func newestSnapshotsOn(s *state.State, mirror string) string {
 	return "The newest snapshots are " + strings.Join(found, ", ")
 }
 
-// whyHeld returns what the writes to a mirror wait for; "" if they do not, or only until the log has dropped the replica.
-func (e *examination) whyHeld(r state.Instance) string {
+// heldWritesReason explains why writes to a mirror are blocked. It returns "" if they are not, or only briefly while the cluster drops the replica.
+func (e *checker) heldWritesReason(r state.Instance) string {
 	switch m := e.seen.Instances[r.Key].Mirror; {
 	case m == nil || !m.Held:
 	case e.s.PolicyOf(r.CustodyKey()).Strict:
 		return "all writes to the mirror wait until it has a replica, because strict is set"
 	case e.seen.Leader == "":
 		return "all writes to the mirror wait, because its replica is unavailable and the cluster needs a quorum to continue without the replica"
-	case m.Unchanged > mirrorPatience:
+	case m.Unchanged > mirrorStallTimeout:
 		return "all writes to the mirror wait until the cluster has decided to continue without the replica"
 	}
 	return ""
 }
 
-// copying says how far the replica of a mirror is, and whether it gets on; "" if nothing is being copied.
-func (e *examination) copying(r state.Instance, node string) (how string, advances bool) {
+// describeMirrorCopying describes the copying of a mirror to its replica, and reports whether it advances. how is "" if nothing is being copied.
+func (e *checker) describeMirrorCopying(r state.Instance, node string) (how string, advances bool) {
 	m := e.seen.Instances[r.Key].Mirror
 	lag := e.seen.Lags[r.CustodyKey()][node]
 	switch {
 	case m == nil || !lag.Streaming:
 		return "", false
-	case m.Unchanged > mirrorPatience:
+	case m.Unchanged > mirrorStallTimeout:
 		return fmt.Sprintf("copying to the replica has stalled at %d%%", m.PercentCopied(lag)), false
 	}
 	return "the data is still being copied to the replica", true
 }
 
-// logsHint returns the command that tells what an instance's service did, on one node if that is named. A mirror has no program.
+// logsHint returns the command that shows a service's log, on one node if node is not empty. A mirror has no log, so it gets the events command.
 func logsHint(r state.InstanceSpec, node string) string {
 	switch {
 	case r.IsMirror():
@@ -160,7 +161,7 @@ func logsHint(r state.InstanceSpec, node string) string {
 	return "isonomia logs " + r.Service + " --on " + node
 }
 
-// takeOverHint returns the command that shows how a server or a mirror can go on without its primary.
+// takeOverHint returns the command that shows how a replicated server or a mirror can continue without its primary.
 func takeOverHint(s *state.State, r *state.Instance) string {
 	switch heir := state.Heir(s, r.CustodyKey()); {
 	case !r.IsMirror():
@@ -168,7 +169,7 @@ func takeOverHint(s *state.State, r *state.Instance) string {
 	case heir.Node == "":
 		return "isonomia restore --take-over --dry-run"
 	case s.Nodes.At(heir.Node).Down:
-		return seeMembers
+		return membersHint
 	}
 	return "isonomia promote " + r.Service + " --dry-run"
 }

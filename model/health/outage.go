@@ -6,26 +6,26 @@ import (
 	"github.com/isonomia-mesh/isonomia/model/state"
 )
 
-// Outage is what the problems of a system mean for it as a whole.
+// Outage summarizes how a system's problems affect the system as a whole.
 type Outage struct {
-	// Services are those that serve nobody, or commit nothing, in name order.
+	// Services lists the services that are unavailable or cannot commit writes, sorted by name.
 	Services []string
-	// Down says that the system does not do its work. Impaired says that it has a critical problem.
+	// Down is true if the system as a whole does not work. Impaired is true if it has any critical problem.
 	Down, Impaired bool
 }
 
-// OutageOf judges a system by a result of Problems. It is down without data that one of its services depends on, or if
-// none of the services that it exists for works. A system that has never settled has no outage: it is still on its way.
+// OutageOf derives a system's Outage from the result of Problems. A system is down if a data service that others depend on is unavailable, or if none
+// of its user-facing services works. A system that has never been deployed successfully has no outage.
 func OutageOf(s *state.State, system string, problems []Problem) (o Outage) {
 	if s.Systems.At(system).Settled == 0 {
 		return o
 	}
 	for _, p := range problems {
-		unsure := p.Cause != nil && p.Cause.Code == NodeUnreachable // it may be the observer that is cut off
+		unsure := p.Cause != nil && p.Cause.Code == NodeUnreachable // it may be this node that is disconnected, not the other
 		if p.System != system || p.Severity != Critical || unsure {
 			continue
 		}
-		if o.Impaired = true; slices.Contains(serviceOut, p.Code) {
+		if o.Impaired = true; slices.Contains(serviceOutageCodes, p.Code) {
 			o.Services = append(o.Services, p.Service)
 		}
 	}
@@ -33,9 +33,9 @@ func OutageOf(s *state.State, system string, problems []Problem) (o Outage) {
 	if o.Services = slices.Compact(o.Services); len(o.Services) == 0 {
 		return o
 	}
-	u := usesOf(s, system, o.Services)
+	u := buildDependencyGraph(s, system, o.Services)
 	lacksData := slices.ContainsFunc(o.Services, func(service string) bool { return u.needed[service] && hasData(s, system, service) })
-	o.Down = lacksData || !slices.ContainsFunc(u.purposes(s.Systems.At(system)), u.works)
+	o.Down = lacksData || !slices.ContainsFunc(u.userFacingServices(s.Systems.At(system)), u.isWorking)
 	return o
 }
 
@@ -46,20 +46,20 @@ func hasData(s *state.State, system, service string) bool {
 	return false
 }
 
-// uses has the dependencies among the services of a system that are meant to run.
-type uses struct {
-	needs   map[string][]string // by service
+// dependencyGraph holds the dependencies among those services of a system that should be running.
+type dependencyGraph struct {
+	needs   map[string][]string // each service's direct dependencies
 	needed  map[string]bool
-	working map[string]bool // the answers of works
+	working map[string]bool // caches the results of isWorking
 }
 
-func usesOf(s *state.State, system string, out []string) uses {
-	u := uses{needs: map[string][]string{}, needed: map[string]bool{}, working: map[string]bool{}}
+func buildDependencyGraph(s *state.State, system string, out []string) dependencyGraph {
+	u := dependencyGraph{needs: map[string][]string{}, needed: map[string]bool{}, working: map[string]bool{}}
 	for _, service := range out {
 		u.needs[service], u.working[service] = nil, false
 	}
 	for r := range s.SystemRefs(system) {
-		// A successor that still waits takes nothing from the instance that serves.
+		// Skip a new version that has not started yet: its dependencies do not affect the instance that still serves.
 		if r.Job || r.Halted != "" || !r.Answers() && !r.Serves() && !slices.Contains(out, r.Service) {
 			continue
 		}
@@ -72,19 +72,19 @@ func usesOf(s *state.State, system string, out []string) uses {
 	return u
 }
 
-// purposes returns the services that a system exists for: the published ones, or else those that no other needs.
-func (u uses) purposes(sys state.System) []string {
-	if services := published(sys.Ingresses()...); len(services) > 0 {
+// userFacingServices returns the system's published services or, if there are none, the services on which no other service depends.
+func (u dependencyGraph) userFacingServices(sys state.System) []string {
+	if services := backendServices(sys.Ingresses()...); len(services) > 0 {
 		return services
 	}
 	return slices.DeleteFunc(state.SortedKeys(u.needs), func(service string) bool { return u.needed[service] })
 }
 
-// works reports whether neither a service nor anything that it needs is out.
-func (u uses) works(service string) bool {
+// isWorking reports whether a service and all its direct and indirect dependencies are available.
+func (u dependencyGraph) isWorking(service string) bool {
 	if _, known := u.working[service]; !known {
-		u.working[service] = true // two generations together may have a cycle
-		u.working[service] = !slices.ContainsFunc(u.needs[service], func(other string) bool { return !u.works(other) })
+		u.working[service] = true // stops the recursion: instances of two generations may form a cycle
+		u.working[service] = !slices.ContainsFunc(u.needs[service], func(other string) bool { return !u.isWorking(other) })
 	}
 	return u.working[service]
 }

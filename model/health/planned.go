@@ -11,9 +11,9 @@ type generationID struct {
 	number uint64
 }
 
-// repairs reports whether a generation makes up for a loss. Other adaptations follow a person's command, such as a drain or a new
-// secret, and may take their time as a deployment does.
-func (e *examination) repairs(system string, number uint64) bool {
+// isRepairGeneration reports whether the cluster made a generation to replace lost instances. Other automatic generations follow a user's command,
+// such as a drain or a new secret, and get the same grace period as a deployment.
+func (e *checker) isRepairGeneration(system string, number uint64) bool {
 	g, _ := e.s.Generation(system, number)
 	if g.Kind != state.KindAdapt {
 		return false
@@ -22,18 +22,18 @@ func (e *examination) repairs(system string, number uint64) bool {
 		e.repairing = map[generationID]bool{}
 	}
 	id := generationID{system, number}
-	if _, known := e.repairing[id]; !known { // each of a thousand instances may ask
-		e.repairing[id] = len(g.Gone) == 0 || slices.ContainsFunc(g.Gone, e.wasLost)
+	if _, known := e.repairing[id]; !known { // cached, because it is called for every instance
+		e.repairing[id] = len(g.Gone) == 0 || slices.ContainsFunc(g.Gone, e.wasInstanceLost)
 	}
 	return e.repairing[id]
 }
 
-// wasLost reports whether an instance has ended other than by a drain, or by a successor on its node. That node may be back by now.
-func (e *examination) wasLost(key string) bool {
+// wasInstanceLost reports whether an instance ended for a reason other than a drain or an update on the same node. Its node may be up again by now.
+func (e *checker) wasInstanceLost(key string) bool {
 	old := e.s.Specs.At(key)
 	n := e.s.Nodes.At(old.Node)
 	succeeds := func(r state.Instance) bool { return !r.Obsolete && r.Node == old.Node }
-	if n.Left && !n.Removed { // it was drained first
+	if n.Left && !n.Removed { // a node is drained before it leaves
 		return false
 	}
 	return n.Down || !n.Draining && !slices.ContainsFunc(e.s.ServiceInstances(old.System, old.Service), succeeds)

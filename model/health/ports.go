@@ -11,8 +11,8 @@ import (
 	"github.com/isonomia-mesh/isonomia/model/state"
 )
 
-// Compose files and images list ports that never open, and leave out some that do. So a container is judged by the ports that
-// its predecessor had open.
+// This file checks the listening ports of a new container. Compose files and images list ports that never open, and omit some that do, so a container
+// is compared with the ports that its previous version had open.
 
 // Port is a port inside a container.
 type Port struct {
@@ -27,104 +27,105 @@ func (p Port) String() string {
 	return strconv.Itoa(p.Number)
 }
 
-// Ports says where a container listens, and where it is said to. Nodes send it to each other.
+// Ports lists the ports on which a container listens, and those that its model and image declare. Nodes send this type to each other.
 type Ports struct {
-	Open     []Port `json:"open,omitempty"`     // to others
-	Loopback []Port `json:"loopback,omitempty"` // to itself
-	Declared []int  `json:"declared,omitempty"` // by the model
-	Exposed  []int  `json:"exposed,omitempty"`  // by the image
+	Open     []Port `json:"open,omitempty"`     // listening, and reachable from outside the container
+	Loopback []Port `json:"loopback,omitempty"` // listening on the loopback address only
+	Declared []int  `json:"declared,omitempty"` // declared in the model
+	Exposed  []int  `json:"exposed,omitempty"`  // exposed by the image
 }
 
 func (p Ports) declares(number int) bool { return slices.Contains(p.Declared, number) }
 func (p Ports) exposes(number int) bool  { return slices.Contains(p.Exposed, number) }
 
-func hasNumber(ports []Port, number int) bool {
+func hasPortNumber(ports []Port, number int) bool {
 	return slices.ContainsFunc(ports, func(p Port) bool { return p.Number == number })
 }
 
-// firstEphemeralPort is where the numbers begin that the kernel picks in a new network namespace.
+// firstEphemeralPort is the lowest port that the kernel assigns automatically in a new network namespace.
 const firstEphemeralPort = 32768
 
-// lasting returns the open ports, without those that are likely to differ at each start.
-func (p Ports) lasting() []Port {
+// stablePorts returns the open ports, except those whose number probably differs at each start.
+func (p Ports) stablePorts() []Port {
 	return slices.DeleteFunc(slices.Clone(p.Open), func(port Port) bool {
 		isNamed := p.declares(port.Number) || p.exposes(port.Number)
 		return !isNamed && (port.UDP || port.Number >= firstEphemeralPort)
 	})
 }
 
-// Listens reports whether the container could serve anybody.
-func (p Ports) Listens() bool { return len(p.lasting()) > 0 }
+// Listens reports whether the container has an open port to which clients could connect.
+func (p Ports) Listens() bool { return len(p.stablePorts()) > 0 }
 
-// MayBeMigrating reports whether the container has yet to open its port. One that listens in a wrong place is past that.
+// MayBeMigrating reports whether the container has not opened its port yet, as during a database migration. It is false if the container already
+// listens on loopback or on an undeclared port.
 func (p Ports) MayBeMigrating() bool {
-	closed := slices.DeleteFunc(slices.Clone(p.Declared), func(n int) bool { return hasNumber(p.Open, n) })
-	onLoopback := slices.ContainsFunc(closed, func(n int) bool { return hasNumber(p.Loopback, n) })
-	elsewhere := slices.ContainsFunc(p.lasting(), func(port Port) bool { return !p.declares(port.Number) && !p.exposes(port.Number) })
+	closed := slices.DeleteFunc(slices.Clone(p.Declared), func(n int) bool { return hasPortNumber(p.Open, n) })
+	onLoopback := slices.ContainsFunc(closed, func(n int) bool { return hasPortNumber(p.Loopback, n) })
+	elsewhere := slices.ContainsFunc(p.stablePorts(), func(port Port) bool { return !p.declares(port.Number) && !p.exposes(port.Number) })
 	return !onLoopback && !elsewhere && (len(closed) > 0 || !p.Listens())
 }
 
-// expected returns the ports of the predecessor that neither the model nor the image has dropped.
-func (p Ports) expected(before Ports) []Port {
-	return slices.DeleteFunc(before.lasting(), func(port Port) bool {
+// expectedPorts returns the open ports of the previous version, except those that the new model or image no longer declares.
+func (p Ports) expectedPorts(before Ports) []Port {
+	return slices.DeleteFunc(before.stablePorts(), func(port Port) bool {
 		n := port.Number
 		return !p.declares(n) && (before.declares(n) || before.exposes(n) && !p.exposes(n))
 	})
 }
 
-func (p Ports) missing(before Ports) []Port {
-	return slices.DeleteFunc(p.expected(before), func(port Port) bool { return slices.Contains(p.Open, port) })
+func (p Ports) missingPorts(before Ports) []Port {
+	return slices.DeleteFunc(p.expectedPorts(before), func(port Port) bool { return slices.Contains(p.Open, port) })
 }
 
-// ServesAs reports whether all is open that can be expected, so that there is no need to wait for the clock.
+// ServesAs reports whether the container has opened all ports expected from its previous version, so there is no need to wait any longer.
 func (p Ports) ServesAs(before Ports) bool {
-	lacksNew := slices.ContainsFunc(p.Declared, func(n int) bool { return !before.declares(n) && !hasNumber(p.Open, n) })
-	return len(p.expected(before)) > 0 && len(p.missing(before)) == 0 && !lacksNew
+	lacksNew := slices.ContainsFunc(p.Declared, func(n int) bool { return !before.declares(n) && !hasPortNumber(p.Open, n) })
+	return len(p.expectedPorts(before)) > 0 && len(p.missingPorts(before)) == 0 && !lacksNew
 }
 
-// PortVerdict is a Verdict on the ports of a container. Its Patience counts from the start of the program.
+// PortVerdict is the result of checking a container's ports. Its Patience is counted from the start of the program.
 type PortVerdict struct {
 	Verdict
-	Extends bool // progress with its data extends the Patience
+	Extends bool // the timeout is extended while the program is working on its data
 }
 
-// sidePortPatience is for a port that the model does not name, while another one is open.
-const sidePortPatience = 30 * time.Second
+// undeclaredPortTimeout is how long to wait for a port that the model does not declare, once another port is open.
+const undeclaredPortTimeout = 30 * time.Second
 
-// JudgePorts compares the ports of a new container with those of its predecessor, which are zero if they are not known.
-// Only a port that the model names fails it: a setting may have switched any other off.
+// JudgePorts compares the ports of a new container with those of its previous version (zero if unknown). Only a missing port that the model declares
+// fails the container, because a setting may have disabled any other port.
 func JudgePorts(now, before Ports, deadline time.Duration) (v PortVerdict) {
-	missing := now.missing(before)
+	missing := now.missingPorts(before)
 	var unopened []Port
 	for _, n := range now.Declared {
-		if !hasNumber(now.Open, n) && !hasNumber(missing, n) {
+		if !hasPortNumber(now.Open, n) && !hasPortNumber(missing, n) {
 			unopened = append(unopened, Port{Number: n})
 		}
 	}
 	if len(missing) == 0 {
 		if len(unopened) > 0 {
-			v.Why = now.describe(unopened, "")
+			v.Why = now.describeClosedPorts(unopened, "")
 		}
 		return v
 	}
-	v.Why = now.describe(missing, ", although the previous version did")
-	v.Fails = slices.ContainsFunc(missing, func(p Port) bool { return now.declares(p.Number) && !hasNumber(now.Open, p.Number) })
-	hasMoved := slices.ContainsFunc(now.lasting(), func(p Port) bool { return !slices.Contains(before.Open, p) })
+	v.Why = now.describeClosedPorts(missing, ", although the previous version did")
+	v.Fails = slices.ContainsFunc(missing, func(p Port) bool { return now.declares(p.Number) && !hasPortNumber(now.Open, p.Number) })
+	hasMoved := slices.ContainsFunc(now.stablePorts(), func(p Port) bool { return !slices.Contains(before.Open, p) })
 	switch {
 	case v.Fails || !now.Listens():
 		v.Patience = deadline
 		v.Extends = v.Fails || slices.ContainsFunc(missing, func(p Port) bool { return now.exposes(p.Number) })
 	case !hasMoved:
-		v.Patience = min(deadline, sidePortPatience)
+		v.Patience = min(deadline, undeclaredPortTimeout)
 	}
 	return v
 }
 
-const maxPortsNamed = 5
+const maxPortsInMessage = 5
 
-func (p Ports) describe(closed []Port, comparison string) string {
+func (p Ports) describeClosedPorts(closed []Port, comparison string) string {
 	var names []string
-	for _, port := range closed[:min(len(closed), maxPortsNamed)] {
+	for _, port := range closed[:min(len(closed), maxPortsInMessage)] {
 		names = append(names, port.String())
 	}
 	text := "the container does not listen on port " + strings.Join(names, ", ")
@@ -132,24 +133,24 @@ func (p Ports) describe(closed []Port, comparison string) string {
 		text += fmt.Sprintf(" and %d more", more)
 	}
 	text += comparison
-	if i := slices.IndexFunc(closed, func(port Port) bool { return hasNumber(p.Loopback, port.Number) }); i >= 0 {
+	if i := slices.IndexFunc(closed, func(port Port) bool { return hasPortNumber(p.Loopback, port.Number) }); i >= 0 {
 		text += fmt.Sprintf("; %v is bound to loopback only: configure the application to listen on 0.0.0.0", closed[i])
 	}
 	return text
 }
 
-// PortRule says what follows from the ports of a new instance.
+// PortRule says how the ports that a new instance has not opened affect its start.
 type PortRule int
 
-// Rules for ports.
+// The values of PortRule.
 const (
 	PortsIgnored  PortRule = iota
-	PortsAwaited           // in a restart or move: only while the same program still serves
+	PortsAwaited           // for a restart or move: wait for the ports while the old instance still serves
 	PortsReported          // a closed port is a warning
 	PortsRequired          // a closed port may fail the deployment
 )
 
-// PortRuleOf returns the rule for an instance. A rollback or a recovery is a way out, which no port may block.
+// PortRuleOf returns the PortRule for an instance. Closed ports never block a rollback or recovery, because those end an emergency.
 func PortRuleOf(s *state.State, r state.Instance) PortRule {
 	if c := r.Spec.Launch.Container; !c.Enabled || c.SharesNetwork() || r.Update == nil || r.Update.NoCompare || r.Obsolete || r.IsJob() {
 		return PortsIgnored
@@ -167,8 +168,8 @@ func PortRuleOf(s *state.State, r state.Instance) PortRule {
 	return PortsIgnored
 }
 
-// HoldsTraffic reports whether an instance waits for a port before it becomes active. If nothing else serves, its open ports
-// get their clients at once, and its trial waits for the others.
+// HoldsTraffic reports whether a new instance gets no clients until its missing ports open. If no previous instance serves, an instance on trial gets
+// clients on its open ports at once, and its observation period waits for the other ports.
 func HoldsTraffic(s *state.State, r state.Instance, now Ports) bool {
 	_, isCovered := Predecessor(s, r)
 	return isCovered || !r.Trial || !now.Listens()

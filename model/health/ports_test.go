@@ -38,7 +38,7 @@ func TestJudgePorts(t *testing.T) {
 		"exposed in vain":      {now: backend, before: backend, serves: true},
 		"exposed and closed":   {now: Ports{Exposed: both}, before: backend, says: "port 80", patience: deadline, extends: true},
 		"unnamed and closed":   {before: Ports{Open: tcpPorts(80)}, says: "port 80", patience: deadline},
-		"side port":            {now: backend, before: Ports{Open: tcpPorts(80, 81)}, says: "port 81", patience: sidePortPatience},
+		"side port":            {now: backend, before: Ports{Open: tcpPorts(80, 81)}, says: "port 81", patience: undeclaredPortTimeout},
 		"moved":                {now: Ports{Open: tcpPorts(8080), Exposed: both}, before: backend, says: "port 80"},
 		"picked by the kernel": {now: backend, before: Ports{Open: tcpPorts(80, 40000)}, serves: true},
 	} {

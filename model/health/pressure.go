@@ -2,60 +2,60 @@ package health
 
 import "time"
 
-// PressureSpan is how far a Pressure looks back.
+// PressureSpan is the length of the period that a Pressure report covers.
 const PressureSpan = 10 * time.Minute
 
-// Pressure is what a node says about its last minutes. In a container, the machine is that container.
-// It has ages and no times, because the nodes' clocks may differ.
+// Pressure is a node's report of its recent resource shortages and their causes. If the node runs in a container, "machine" means that container. The
+// report uses ages instead of timestamps, because the nodes' clocks may differ.
 type Pressure struct {
-	Cores  float64 `json:"cores,omitempty"`  // of the machine; a fraction under a quota
-	Memory int64   `json:"memory,omitempty"` // of the machine, in bytes
-	// Stalls follow each other without a gap, the newest first.
+	Cores  float64 `json:"cores,omitempty"`  // the machine's CPU cores; fractional under a CPU quota
+	Memory int64   `json:"memory,omitempty"` // the machine's memory, in bytes
+	// Stalls covers consecutive periods, the newest first.
 	Stalls    []Stalls   `json:"stalls,omitempty"`
 	Consumers []Consumer `json:"consumers,omitempty"`
 	Kills     []Kill     `json:"kills,omitempty"` // the newest first
 }
 
-// Stalls has the shares of a span, from 0 to 1, in which work has waited. What the kernel does not count is 0.
+// Stalls has the fractions of a period, from 0 to 1, in which tasks waited for a resource. A value is 0 if the kernel does not measure it.
 type Stalls struct {
 	Span   time.Duration `json:"span"`
-	CPU    float64       `json:"cpu,omitempty"`    // some task waited for a processor, or for the machine's quota
+	CPU    float64       `json:"cpu,omitempty"`    // at least one task waited for a CPU, or was throttled by the machine's quota
 	Memory float64       `json:"memory,omitempty"` // all tasks waited for memory
 	Disk   float64       `json:"disk,omitempty"`   // all tasks waited for a disk
-	Steal  float64       `json:"steal,omitempty"`  // the host gave the processors to other guests
+	Steal  float64       `json:"steal,omitempty"`  // the hypervisor gave the CPUs to other virtual machines
 }
 
-// Work is a kind of consumer.
+// Work is the kind of a Consumer, such as a service or a build.
 type Work string
 
-// Kinds of work.
+// The values of Work.
 const (
 	ServiceWork      Work = "service"
 	BuildWork        Work = "build"
 	VerificationWork Work = "verification"
 	DrillWork        Work = "drill"
-	OwnWork          Work = "isonomia" // agent, keeper and proxy
-	ForeignWork      Work = "other"    // the rest of the machine
+	OwnWork          Work = "isonomia" // Isonomia's own processes: agent, keeper and proxy
+	ForeignWork      Work = "other"    // programs that Isonomia does not manage
 )
 
-// Consumer is something that uses a machine. Rates are averages of the last minute.
+// Consumer is a service or other workload, with its use of a machine's resources. Rates are averages over the last minute.
 type Consumer struct {
 	Work    Work    `json:"work"`
 	System  string  `json:"system,omitempty"`
 	Service string  `json:"service,omitempty"`
-	CPU     float64 `json:"cpu,omitempty"`    // processors
-	Memory  int64   `json:"memory,omitempty"` // bytes, with those in swap
-	Disk    float64 `json:"disk,omitempty"`   // bytes read and written in a second
+	CPU     float64 `json:"cpu,omitempty"`    // cores
+	Memory  int64   `json:"memory,omitempty"` // bytes, including swap
+	Disk    float64 `json:"disk,omitempty"`   // bytes read and written per second
 }
 
-// Kill is the end of a process for lack of memory. The other processes of its container may live on.
+// Kill records an out-of-memory kill. The other processes of the victim's container may have survived.
 type Kill struct {
 	Age    time.Duration `json:"age"`
-	Victim Consumer      `json:"victim"` // as it was just before
-	// Processes is how many have died at once; 0 = not known.
+	Victim Consumer      `json:"victim"` // with its resource use just before the kill
+	// Processes is the number of processes that were killed together, or 0 if unknown.
 	Processes int64 `json:"processes,omitempty"`
-	// Limit is the victim's own limit, if it had reached that; 0 = the machine was short.
+	// Limit is the victim's memory limit if the victim reached it, or 0 if the whole machine ran out of memory.
 	Limit int64 `json:"limit,omitempty"`
-	// Largest was furthest beyond its reservation when the machine was short. It may be the victim.
+	// Largest is the consumer that exceeded its memory reservation most when the machine ran out of memory. It may be the victim.
 	Largest Consumer `json:"largest,omitzero"`
 }

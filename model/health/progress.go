@@ -10,13 +10,13 @@ import (
 	"github.com/isonomia-mesh/isonomia/model/state"
 )
 
-// A migration that is killed may leave data that neither version can use. So the deadline of a start counts from its last
-// progress with its data.
+// This file detects whether a slowly starting service is working on its data. Killing a migration may leave data that neither version can use, so a
+// start's deadline counts from its last such progress.
 
-// overtimeFactor bounds that, in start deadlines: a broken program may write for ever.
+// overtimeFactor limits the extension of a start, in multiples of its deadline, because a broken program may keep writing forever.
 const overtimeFactor = 30
 
-// StartLimit returns the age at which a start with the given deadline fails, whatever its progress.
+// StartLimit returns how long a start with the given deadline may take at most, even if it keeps making progress.
 func StartLimit(r state.InstanceSpec, deadline time.Duration) time.Duration {
 	return deadline + overtimeFactor*plan.StartWithin(r)
 }
@@ -26,14 +26,14 @@ func IsLogDirectory(dir string) bool {
 	return slices.ContainsFunc(strings.Split(strings.ToLower(dir), "/"), func(name string) bool { return name == "log" || name == "logs" })
 }
 
-// signsOfLife are names and extensions of files that a program also writes while it hangs.
-var signsOfLife = []string{"log", "logs", "out", "err", "pid", "lock", "heartbeat"}
+// nonDataFileNames are names and extensions of files that a program may keep writing while it hangs, so they show no progress.
+var nonDataFileNames = []string{"log", "logs", "out", "err", "pid", "lock", "heartbeat"}
 
-// IsDataFile reports whether work on the file at a path below a volume is progress.
+// IsDataFile reports whether activity on a file, given by its path within a volume, shows that a starting service is working on its data.
 func IsDataFile(file string) bool {
 	dir, name := path.Split(strings.ToLower(file))
 	parts := strings.Split(name, ".")
-	isSignOfLife := slices.ContainsFunc(parts, func(part string) bool { return slices.Contains(signsOfLife, part) }) || strings.HasSuffix(name, "_log")
-	isSegment := strings.HasPrefix(name, "0") && strings.Trim(parts[0], "0123456789") == "" // 000003.log, as in LevelDB and Kafka
+	isSignOfLife := slices.ContainsFunc(parts, func(part string) bool { return slices.Contains(nonDataFileNames, part) }) || strings.HasSuffix(name, "_log")
+	isSegment := strings.HasPrefix(name, "0") && strings.Trim(parts[0], "0123456789") == "" // a data segment such as 000003.log, as in LevelDB and Kafka
 	return isSegment || !isSignOfLife && !IsLogDirectory(dir)
 }

@@ -7,31 +7,31 @@ import (
 	"github.com/isonomia-mesh/isonomia/model/state"
 )
 
-// Proxy is what a node says about its proxy.
+// Proxy is a node's report about its proxy process.
 type Proxy struct {
-	// HTTP and HTTPS are the ports on which the ingress listens; 0 = it does not.
+	// HTTP and HTTPS are the ports on which the ingress listens, or 0 if it does not listen.
 	HTTP  int `json:"http,omitempty"`
 	HTTPS int `json:"https,omitempty"`
 	// Unbound says why the ingress cannot listen, by port and protocol, such as "443/udp".
 	Unbound   map[string]string `json:"unbound,omitempty"`
-	Fault     string            `json:"fault,omitempty"` // why the newest routes are not in force
+	Fault     string            `json:"fault,omitempty"` // why the proxy could not load the newest routes
 	Crashes   int               `json:"crashes,omitempty"`
 	LastCrash string            `json:"last_crash,omitempty"`
-	// Obstacles are those of Unbound and Fault that keep visitors out.
+	// Obstacles lists the failures from Unbound and Fault that keep clients from reaching the ingress.
 	Obstacles []state.Obstacle `json:"obstacles,omitempty"`
-	// Firewall is the program that manages that of the machine; "" if unknown.
+	// Firewall names the program that manages the machine's firewall, such as ufw. It is "" if unknown.
 	Firewall string `json:"firewall,omitempty"`
-	// Alone is the observer's finding about a node whose agent is gone: its proxy still serves.
+	// Alone is set by the observing node if this node's agent does not answer, but its proxy still serves.
 	Alone bool `json:"-"`
 }
 
 // KeepsCrashing reports whether the proxy is in a crash loop.
-func (p Proxy) KeepsCrashing() bool { return p.Crashes >= proxyCrashLoop }
+func (p Proxy) KeepsCrashing() bool { return p.Crashes >= proxyCrashLoopThreshold }
 
-// proxyCrashLoop is the number of crashes in quick succession that is a problem.
-const proxyCrashLoop = 3
+// proxyCrashLoopThreshold is the number of crashes in quick succession from which the proxy is reported as failing.
+const proxyCrashLoopThreshold = 3
 
-func (e *examination) checkProxy(n state.Node) {
+func (e *checker) checkProxy(n state.Node) {
 	p := e.seen.Proxies[n.ID]
 	for port, why := range p.Unbound {
 		e.add(Problem{Code: IngressPortTaken, Node: n.Name, Subject: port, Hint: "isonomia ports",
@@ -47,19 +47,19 @@ func (e *examination) checkProxy(n state.Node) {
 	}
 }
 
-func (e *examination) checkIngresses() {
-	visited := e.asVisited()
+func (e *checker) checkIngresses() {
+	visited := e.stateAsClientsSee()
 	for system := range e.seen.Systems {
 		for _, in := range e.s.Systems.At(system).Ingresses() {
 			e.checkHosts(visited, system, in)
-			e.checkSteering(system, in)
-			e.checkVisits(system, in)
-			e.checkServed(system, in)
+			e.checkDNSAndFloatingIPs(system, in)
+			e.checkProbeResults(system, in)
+			e.checkIngressHasNode(system, in)
 		}
 	}
 }
 
-func (e *examination) checkServed(system string, in state.Ingress) {
+func (e *checker) checkIngressHasNode(system string, in state.Ingress) {
 	p := Problem{Code: IngressUnserved, System: system, Subject: in.Name(), Hint: "isonomia members",
 		Message: "no node serves " + in.Name() + ": none of the nodes listed in its ingress is a member of the cluster"}
 	for _, n := range e.s.Nodes.All() {

@@ -16,14 +16,14 @@ func TestProblemsOfAProxy(t *testing.T) {
 		{Proxy{Fault: "no space left on device"}, ProxyFailing},
 		{Proxy{Unbound: map[string]string{"80/tcp": "in use"}}, IngressPortTaken},
 	} {
-		e := examination{seen: Observations{Proxies: map[string]Proxy{"id": c.proxy}}}
+		e := checker{seen: Observations{Proxies: map[string]Proxy{"id": c.proxy}}}
 		e.checkProxy(state.Node{ID: "id"})
 		var got Code
-		for _, p := range e.found {
+		for _, p := range e.problems {
 			got += p.Code
 		}
 		if got != c.want {
-			t.Errorf("%+v: %v", c.proxy, e.found)
+			t.Errorf("%+v: %v", c.proxy, e.problems)
 		}
 	}
 }

@@ -14,33 +14,33 @@ import (
 	"github.com/isonomia-mesh/isonomia/model/state"
 )
 
-// This file finds out what brings back the services that wait for a node that is down.
+// This file works out how a user can bring back the services that are waiting for a node that is down.
 
 // RemedyAction is the kind of a Remedy.
 type RemedyAction string
 
-// Actions of a Remedy.
+// The values of RemedyAction.
 const (
-	RemedyTakeOver  RemedyAction = "take_over"  // a person lets the services continue from a copy
-	RemedyWait      RemedyAction = "wait"       // the cluster takes the services over by itself
-	RemedyRestore   RemedyAction = "restore"    // a copy exists, but a take-over uses it only if a person names it
+	RemedyTakeOver  RemedyAction = "take_over"  // a user must let the services continue from a snapshot or replica
+	RemedyWait      RemedyAction = "wait"       // the cluster will fail the services over automatically
+	RemedyRestore   RemedyAction = "restore"    // a snapshot or replica exists, but a user must select it explicitly
 	RemedyStartNode RemedyAction = "start_node" // no other node has the data, or can run the services
 )
 
-// Remedy says what brings back services of one system that wait for nodes that are down.
+// Remedy tells the user how to bring back services of one system that are waiting for nodes that are down.
 type Remedy struct {
 	Action   RemedyAction
-	Services []string // for a take-over: the services to name in its requests
+	Services []string // for a take-over, the services that its requests must name
 	Nodes    []string // names of the nodes that are down
 	Message  string
-	Hint     string // as in Problem; "" if no command helps
+	Hint     string // a command, as in Problem; empty if no command helps
 }
 
-const takeOverAll = "isonomia restore --take-over"
+const takeOverAllCommand = "isonomia restore --take-over"
 
-// Remedies returns the remedies of a system, with the take-over first. It parses the model only while a service waits for a node.
+// Remedies returns the remedies for a system, with the take-over first. It parses the model only if a service is waiting for a node.
 func Remedies(parse config.Parser, s *state.State, system string, now time.Time) []Remedy {
-	waiting := waitingForNodes(s, system)
+	waiting := servicesWaitingForNodes(s, system)
 	if len(waiting) == 0 {
 		return nil
 	}
@@ -60,17 +60,18 @@ func Remedies(parse config.Parser, s *state.State, system string, now time.Time)
 	if len(movable) > 0 {
 		remedies = append(remedies, takeOverRemedy(movable, len(movable) == len(stores)))
 	}
-	if len(refused) > 0 { // the services that use these data stay with them, and need no remedy of their own
+	if len(refused) > 0 { // services that depend on this data are covered by the data's remedy
 		return append(remedies, refusedRemedies(refused)...)
 	}
 	immovable := slices.DeleteFunc(waiting, func(w waitingService) bool { return elsewhere[w.service] })
 	if len(immovable) > 0 {
-		remedies = append(remedies, immovableRemedy(immovable))
+		remedies = append(remedies, remedyForUnplaceable(immovable))
 	}
 	return remedies
 }
 
-// withDownNodesFenced skips the few seconds in which a take-over is still refused, so that the advice does not change when they end.
+// withDownNodesFenced returns s with all down nodes marked as fenced. Take-overs are refused for a few seconds until a node is fenced, and the advice
+// should not change when that time ends.
 func withDownNodesFenced(s *state.State) *state.State {
 	then := *s
 	for id, n := range s.Nodes.All() {
@@ -80,11 +81,11 @@ func withDownNodesFenced(s *state.State) *state.State {
 	return &then
 }
 
-// waitingService is a service and the name of the node, which is down, that has its instance or its data.
+// waitingService names a service, and the down node that has its instance or its data.
 type waitingService struct{ service, node string }
 
-// waitingForNodes returns the services that are meant to run, and have their data or all their instances on nodes that are down.
-func waitingForNodes(s *state.State, system string) (waiting []waitingService) {
+// servicesWaitingForNodes returns the services that should be running, but whose data, or all of whose instances, are on nodes that are down.
+func servicesWaitingForNodes(s *state.State, system string) (waiting []waitingService) {
 	onLiveNode := map[string]bool{}
 	for r := range s.SystemRefs(system) {
 		if r.Obsolete || r.Job || r.Halted != "" {
@@ -92,7 +93,7 @@ func waitingForNodes(s *state.State, system string) (waiting []waitingService) {
 		}
 		node := s.Nodes.At(r.Node)
 		if reconcile.IsStranded(s, *r) {
-			node = dataNode(s, *r)
+			node = nodeWithData(s, *r)
 		}
 		if !node.Down {
 			onLiveNode[r.Service] = true
@@ -103,12 +104,12 @@ func waitingForNodes(s *state.State, system string) (waiting []waitingService) {
 	return slices.DeleteFunc(waiting, func(w waitingService) bool { return onLiveNode[w.service] })
 }
 
-func dataNode(s *state.State, r state.Instance) state.Node {
+func nodeWithData(s *state.State, r state.Instance) state.Node {
 	held := s.Custody.At(r.CustodyKey())
 	return s.Nodes.At(cmp.Or(held.Node, held.From))
 }
 
-// strandedStore is a service whose data are on a node that is down, with the plan or the refusal of its take-over.
+// strandedStore is a volume or database whose node is down, with the plan for taking it over on another node, or the reason why that is refused.
 type strandedStore struct {
 	waitingService
 	plan      reconcile.RestorePlan
@@ -116,17 +117,17 @@ type strandedStore struct {
 	automatic bool
 }
 
-// strandedStores returns the stores that isonomia restore --take-over would name. A database goes with its server, and a
-// volume with its mirror, unless the mirror has no second copy.
+// strandedStores returns the volumes and databases that isonomia restore --take-over would act on. A database is covered by its server, and a volume
+// by its mirror, unless the mirror has no second copy.
 func strandedStores(s *state.State, system string, now time.Time) (stores []strandedStore) {
 	stranded := slices.DeleteFunc(s.SystemInstances(system), func(r state.Instance) bool {
-		return !reconcile.IsStranded(s, r) || s.IsLost(r.CustodyKey()) || !dataNode(s, r).Down
+		return !reconcile.IsStranded(s, r) || s.IsLost(r.CustodyKey()) || !nodeWithData(s, r).Down
 	})
 	for _, r := range stranded {
 		if r.Carrier != "" {
 			continue
 		}
-		store := examineStore(s, r, now)
+		store := planStoreTakeOver(s, r, now)
 		lacksSecondMirror := r.IsMirror() && store.refusal != nil && store.refusal.Cause == reconcile.RefusedNotFound
 		if !lacksSecondMirror {
 			stores = append(stores, store)
@@ -134,7 +135,7 @@ func strandedStores(s *state.State, system string, now time.Time) (stores []stra
 		}
 		for _, carried := range stranded {
 			if carried.Carrier == r.CustodyKey() {
-				stores = append(stores, examineStore(s, carried, now))
+				stores = append(stores, planStoreTakeOver(s, carried, now))
 			}
 		}
 	}
@@ -142,12 +143,12 @@ func strandedStores(s *state.State, system string, now time.Time) (stores []stra
 	return stores
 }
 
-func examineStore(s *state.State, r state.Instance, now time.Time) strandedStore {
-	store := strandedStore{waitingService: waitingService{r.Service, dataNode(s, r).Name}}
+func planStoreTakeOver(s *state.State, r state.Instance, now time.Time) strandedStore {
+	store := strandedStore{waitingService: waitingService{r.Service, nodeWithData(s, r).Name}}
 	request := reconcile.RestoreRequest{System: r.System, Service: r.Service, TakeOver: true}
 	var err error
 	store.plan, err = reconcile.PlanRestore(s, request)
-	if lagging := liveReplica(s, r); err != nil && lagging != "" { // the real plan asks that node, and offers its copy
+	if lagging := liveReplicaNode(s, r); err != nil && lagging != "" { // a real take-over would ask that node, and offer its lagging replica
 		store.plan, err = reconcile.PlanRestore(s.WithNominee(r.CustodyKey(), lagging), request)
 	}
 	store.refusal, _ = errors.AsType[*reconcile.Refusal](err)
@@ -160,9 +161,9 @@ func examineStore(s *state.State, r state.Instance, now time.Time) strandedStore
 	return store
 }
 
-// liveReplica returns the id of a node that is up and has a replica of a database server; "" if there is none.
-func liveReplica(s *state.State, server state.Instance) string {
-	if server.IsMirror() { // a side that is still being filled is no copy
+// liveReplicaNode returns the id of a live node that has a replica of the database server, or "" if there is none.
+func liveReplicaNode(s *state.State, server state.Instance) string {
+	if server.IsMirror() { // a mirror's replica is unusable until it is in sync
 		return ""
 	}
 	for _, id := range s.Replication.At(server.CustodyKey()).Nodes() {
@@ -186,7 +187,7 @@ func placedAfterTakeOver(parse config.Parser, s *state.State, system string, sto
 	for _, r := range manifest.Instances {
 		placed[r.Service] = placed[r.Service] || !s.Nodes.At(r.Node).Down
 	}
-	if diags.HasErrors() { // nothing is known against any service, and the plan of the take-over shows the error
+	if diags.HasErrors() { // assume that all services can be placed; the take-over's plan will show the error
 		for r := range s.SystemRefs(system) {
 			placed[r.Service] = true
 		}
@@ -194,7 +195,7 @@ func placedAfterTakeOver(parse config.Parser, s *state.State, system string, sto
 	return placed
 }
 
-// takeOverRemedy is for stores that can continue elsewhere. isAll says that the system has no other stranded stores.
+// takeOverRemedy returns the remedy for stores that can continue on another node. isAll is true if the system has no other stranded stores.
 func takeOverRemedy(stores []strandedStore, isAll bool) Remedy {
 	var commands []string
 	remedy := Remedy{Action: RemedyWait}
@@ -205,20 +206,20 @@ func takeOverRemedy(stores []strandedStore, isAll bool) Remedy {
 			remedy.Action = RemedyTakeOver
 		}
 	}
-	services, nodes := someOf(remedy.Services), someOf(remedy.Nodes)
+	services, nodes := joinTruncated(remedy.Services), joinTruncated(remedy.Nodes)
 	if remedy.Action == RemedyWait {
 		remedy.Message = fmt.Sprintf("The cluster will automatically move %s from %s to another node, after the configured failover delay.", services, nodes)
 		return remedy
 	}
 	remedy.Message = fmt.Sprintf("Another node can run %s from a snapshot or replica of the data. Take the data over on that node, or start %s again.", services, nodes)
-	remedy.Hint = takeOverAll
-	if !isAll { // that command refuses unless it can take over everything
+	remedy.Hint = takeOverAllCommand
+	if !isAll { // the command for the whole system refuses unless it can take over every store
 		remedy.Hint = strings.Join(commands, " && ")
 	}
 	return remedy
 }
 
-// refusedRemedies returns one remedy for all stores without a copy, and one for each store whose copy a person must name.
+// refusedRemedies returns one remedy for all stores that have no copy, and one for each store whose copy a user must select explicitly.
 func refusedRemedies(stores []strandedStore) (remedies []Remedy) {
 	withoutCopy := Remedy{Action: RemedyStartNode}
 	for _, store := range stores {
@@ -235,26 +236,26 @@ func refusedRemedies(stores []strandedStore) (remedies []Remedy) {
 		return remedies
 	}
 	withoutCopy.Message = fmt.Sprintf("No node that is up has a copy of the data of %s, so start %s again. If the machine is permanently lost, remove it with isonomia remove %s. "+
-		"After removing the node, you can import a dump or an archive, or start the service without data.", someOf(withoutCopy.Services), someOf(withoutCopy.Nodes), withoutCopy.Nodes[0])
+		"After removing the node, you can import a dump or an archive, or start the service without data.", joinTruncated(withoutCopy.Services), joinTruncated(withoutCopy.Nodes), withoutCopy.Nodes[0])
 	return append(remedies, withoutCopy)
 }
 
-func immovableRemedy(services []waitingService) Remedy {
+func remedyForUnplaceable(services []waitingService) Remedy {
 	remedy := Remedy{Action: RemedyStartNode}
 	for _, w := range services {
 		remedy.add(w)
 	}
 	remedy.Message = fmt.Sprintf("No other node can run %s. Start %s again, add a node that meets the service's requirements, or deploy with a different placement.",
-		someOf(remedy.Services), someOf(remedy.Nodes))
+		joinTruncated(remedy.Services), joinTruncated(remedy.Nodes))
 	return remedy
 }
 
 func (r *Remedy) add(w waitingService) {
-	r.Services = withName(r.Services, w.service)
-	r.Nodes = withName(r.Nodes, w.node)
+	r.Services = insertSorted(r.Services, w.service)
+	r.Nodes = insertSorted(r.Nodes, w.node)
 }
 
-func withName(sorted []string, name string) []string {
+func insertSorted(sorted []string, name string) []string {
 	i, found := slices.BinarySearch(sorted, name)
 	if found {
 		return sorted
@@ -262,8 +263,8 @@ func withName(sorted []string, name string) []string {
 	return slices.Insert(sorted, i, name)
 }
 
-// nodeAdvice continues the message of a node that is down. The first action that any system needs is named. The texts name
-// no system or service, because everybody may see the problems of nodes.
+// nodeAdvice has the advice appended to the message of a node that is down; the first action that any system needs is used. The texts name no system
+// or service, because every user may see the problems of nodes.
 var nodeAdvice = []struct {
 	action RemedyAction
 	text   string
@@ -274,15 +275,15 @@ var nodeAdvice = []struct {
 	{RemedyWait, "; other nodes will take over its services and their data automatically"},
 }
 
-// withAdvice adds to the problem of a node that is down what brings its services back.
-func (e *examination) withAdvice(p Problem) Problem {
+// withAdvice extends the problem of a down node with advice on how to bring its services back.
+func (e *checker) withAdvice(p Problem) Problem {
 	for _, advice := range nodeAdvice {
 		var systems []string
 		var hint string
 		for system, remedies := range e.seen.Remedies {
 			for _, r := range remedies {
 				if r.Action == advice.action && slices.Contains(r.Nodes, p.Node) {
-					systems = withName(systems, system)
+					systems = insertSorted(systems, system)
 					hint = r.Hint
 				}
 			}
@@ -295,10 +296,10 @@ func (e *examination) withAdvice(p Problem) Problem {
 		case hint == "":
 		case len(systems) > 1:
 			p.Hint = "isonomia status --all"
-		case hint == takeOverAll:
+		case hint == takeOverAllCommand:
 			p.Hint = hint
 			p.HintSystem = systems[0]
-		default: // the hint names services, so only their own problems have it
+		default: // the hint would reveal service names, so it appears only in the services' own problems
 			p.Hint = "isonomia status"
 			p.HintSystem = systems[0]
 		}
@@ -307,16 +308,16 @@ func (e *examination) withAdvice(p Problem) Problem {
 	return p
 }
 
-// remedyHint returns the command for an instance whose node is down.
-func (e *examination) remedyHint(r state.Instance) string {
+// remedyHint returns the command to suggest for an instance whose node is down.
+func (e *checker) remedyHint(r state.Instance) string {
 	remedies := e.seen.Remedies[r.System]
 	for _, remedy := range remedies {
 		if slices.Contains(remedy.Services, r.Service) {
-			return cmp.Or(remedy.Hint, seeMembers)
+			return cmp.Or(remedy.Hint, membersHint)
 		}
 	}
-	if len(remedies) == 1 && slices.Contains(remedies[0].Nodes, e.s.NodeName(r.Node)) { // the service waits for those data
-		return cmp.Or(remedies[0].Hint, seeMembers)
+	if len(remedies) == 1 && slices.Contains(remedies[0].Nodes, e.s.NodeName(r.Node)) { // the service is waiting for the data that this remedy brings back
+		return cmp.Or(remedies[0].Hint, membersHint)
 	}
-	return seeMembers
+	return membersHint
 }

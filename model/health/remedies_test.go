@@ -74,17 +74,17 @@ func TestRemediesForADeadNode(t *testing.T) {
 		remedies       string
 		nodeSays, hint string
 	}{
-		{"a spare needs nobody", modeltest.Service("db", ""), uncopied, "", "cannot be reached", seeDoctor},
-		{"a copy", db + web, copied, "take_over[db]", takeOver, takeOverAll},
-		{"no copy", db + web, uncopied, "start_node[db]", startNode, seeDoctor},
-		{"a copy, but a pin", db + modeltest.Pin(`db = ["n3"]`), copied, "start_node[db]", startNode, seeDoctor},
-		{"no data, but a pin", modeltest.Service("db", "") + modeltest.Pin(`db = ["n3"]`), uncopied, "start_node[db]", startNode, seeDoctor},
-		{"scheduled copies", scheduled, copied, "wait[db]", "automatically", seeDoctor},
-		{"two copies", modeltest.Service("other", ""), twoStores("db", "files"), "take_over[db files]", takeOver, takeOverAll},
+		{"a spare needs nobody", modeltest.Service("db", ""), uncopied, "", "cannot be reached", doctorHint},
+		{"a copy", db + web, copied, "take_over[db]", takeOver, takeOverAllCommand},
+		{"no copy", db + web, uncopied, "start_node[db]", startNode, doctorHint},
+		{"a copy, but a pin", db + modeltest.Pin(`db = ["n3"]`), copied, "start_node[db]", startNode, doctorHint},
+		{"no data, but a pin", modeltest.Service("db", "") + modeltest.Pin(`db = ["n3"]`), uncopied, "start_node[db]", startNode, doctorHint},
+		{"scheduled copies", scheduled, copied, "wait[db]", "automatically", doctorHint},
+		{"two copies", modeltest.Service("other", ""), twoStores("db", "files"), "take_over[db files]", takeOver, takeOverAllCommand},
 		{"one of two copies", modeltest.Service("other", ""), twoStores("db"), "take_over[db] start_node[files]", takeOver, "isonomia status"},
-		{"a replica in sync", modeltest.Service("other", ""), server("replicas = 1", true), "wait[pg]", "automatically", seeDoctor},
-		{"a replica that lags", modeltest.Service("other", ""), server("replicas = 1", false), "take_over[pg]", takeOver, takeOverAll},
-		{"a mirror that is left to a person", modeltest.Service("other", ""), mirror, "take_over[mirror-disk]", takeOver, takeOverAll},
+		{"a replica in sync", modeltest.Service("other", ""), server("replicas = 1", true), "wait[pg]", "automatically", doctorHint},
+		{"a replica that lags", modeltest.Service("other", ""), server("replicas = 1", false), "take_over[pg]", takeOver, takeOverAllCommand},
+		{"a mirror that is left to a person", modeltest.Service("other", ""), mirror, "take_over[mirror-disk]", takeOver, takeOverAllCommand},
 	} {
 		t.Run(test.name, func(t *testing.T) {
 			t.Parallel()
@@ -114,13 +114,13 @@ func TestDeadNodeNamesACommandForOneSystemOnly(t *testing.T) {
 	s.copyData("db")
 	s.killNodeOf("db")
 	remedies := Remedies(config.ParseKnown, s.S, "default", s.seen.Now)
-	if p := s.nodeDown(map[string][]Remedy{"shop": remedies, "blog": nil}); p.Hint != takeOverAll || p.HintSystem != "shop" {
+	if p := s.nodeDown(map[string][]Remedy{"shop": remedies, "blog": nil}); p.Hint != takeOverAllCommand || p.HintSystem != "shop" {
 		t.Errorf("with one system: %+v", p)
 	}
 	if p := s.nodeDown(map[string][]Remedy{"shop": remedies, "default": remedies}); p.Hint != "isonomia status --all" || p.HintSystem != "" {
 		t.Errorf("with two systems: %+v", p)
 	}
-	if p := s.problems()[0]; p.Service != "db" || p.Hint != takeOverAll {
+	if p := s.problems()[0]; p.Service != "db" || p.Hint != takeOverAllCommand {
 		t.Errorf("the problem of the service: %+v", p)
 	}
 }

@@ -12,17 +12,17 @@ import (
 	"github.com/isonomia-mesh/isonomia/model/types"
 )
 
-// Lag is what a primary observes of one replica.
+// Lag is how far one replica is behind, as observed by its primary.
 type Lag struct {
 	Streaming bool          `json:"streaming"`
-	Bytes     int64         `json:"bytes"` // of WAL, or of a mirror's disk
+	Bytes     int64         `json:"bytes"` // bytes of WAL, or of a mirrored disk, that the replica lacks
 	Time      time.Duration `json:"time"`
 }
 
-// Lags are those of one server's replicas, by node id; nil if its primary said nothing.
+// Lags has the lag of each of a server's replicas, by node id. It is nil if the primary has not reported.
 type Lags map[string]Lag
 
-// ReplicaTrouble returns what is wrong with a replica; "" if it is in sync, or on its way there.
+// ReplicaTrouble describes what is wrong with a replica. It returns "" if the replica is in sync or catching up.
 func ReplicaTrouble(s *state.State, replica state.Replica, lags Lags) string {
 	switch lag, observed := lags[replica.Node]; {
 	case s.Nodes.At(replica.Node).Down:
@@ -37,7 +37,7 @@ func ReplicaTrouble(s *state.State, replica state.Replica, lags Lags) string {
 	return ""
 }
 
-// Failover says what becomes of a server with replicas whose node is down, and whether that needs no person.
+// Failover describes what will happen to a replicated server whose primary's node is down, and reports whether it fails over automatically.
 func Failover(s *state.State, component string) (outlook string, automatic bool) {
 	heir := state.Heir(s, component)
 	if best, _ := s.Replication.At(component).Replica(cmp.Or(reconcile.BestCopies(s, component, nil)...)); best.HasAll() {
@@ -60,8 +60,8 @@ func Failover(s *state.State, component string) (outlook string, automatic bool)
 	return "a replica is in sync, and will be promoted when the old primary's lease (its permission to run) has expired", true
 }
 
-// checkReplicas examines the server of which r is the wanted instance.
-func (e *examination) checkReplicas(r *state.Instance) {
+// checkReplicas reports the replication problems of the database server or mirror whose current instance is r.
+func (e *checker) checkReplicas(r *state.Instance) {
 	if r.OnMirror() && !r.Obsolete {
 		e.checkLostCommits(r)
 	}
@@ -97,24 +97,24 @@ func (e *examination) checkReplicas(r *state.Instance) {
 		return
 	}
 	if state.IsUnmountable(e.s, r.CustodyKey()) {
-		e.add(unmountableMirror(e.s, r))
+		e.add(unmountableMirrorProblem(e.s, r))
 		return
 	}
 	if all.Failure != "" {
-		e.add(failingPrimary(e.s, r))
+		e.add(failingPrimaryProblem(e.s, r))
 		return
 	}
-	for _, primary := range e.s.ServiceInstances(r.System, r.Service) { // in a move it is an obsolete one
+	for _, primary := range e.s.ServiceInstances(r.System, r.Service) { // during a move, the running primary is an obsolete instance, not r
 		if primary.Node == all.Primary && primary.Phase == state.Active {
-			e.checkProtection(primary, all)
-			e.checkRoom(primary)
+			e.checkReplicasInSync(primary, all)
+			e.checkMirrorSpace(primary)
 			e.checkComparison(primary, all)
 		}
 	}
 }
 
-// checkStoppedServer reports missing replicas of a server that a person has stopped. No new one is filled before it runs.
-func (e *examination) checkStoppedServer(r *state.Instance) {
+// checkStoppedServer reports missing replicas of a server that a user has stopped. No replica can be created until the server runs again.
+func (e *checker) checkStoppedServer(r *state.Instance) {
 	all, started := e.s.Replication.Get(r.CustodyKey())
 	wanted := e.s.PolicyOf(r.CustodyKey()).Replicas
 	ready, _ := e.replicaGaps(*r, all, wanted)
@@ -129,8 +129,8 @@ func (e *examination) checkStoppedServer(r *state.Instance) {
 		Message: fmt.Sprintf("%s has %d of %d replicas in sync: no new replica is created while the service is stopped", r.Service, ready, wanted)})
 }
 
-// failingPrimary says why a primary that cannot commit is not replaced, with the command that does it.
-func failingPrimary(s *state.State, r *state.Instance) Problem {
+// failingPrimaryProblem reports a primary that cannot commit, explains whether it will be replaced, and suggests the command to replace it.
+func failingPrimaryProblem(s *state.State, r *state.Instance) Problem {
 	all, heir := s.Replication.At(r.CustodyKey()), state.Heir(s, r.CustodyKey())
 	node, other := s.NodeName(all.Primary), s.NodeName(heir.Node)
 	outlook, hint := "", "isonomia promote "+r.Service
@@ -152,8 +152,8 @@ func failingPrimary(s *state.State, r *state.Instance) Problem {
 		Message: withReason("the primary of "+r.Service+" on "+node+" cannot "+plan.WriteNoun(r.CustodyKey()), all.Failure) + "; " + outlook}
 }
 
-// checkLostCommits reports the newest replica that was saved because it had more than its primary, until that snapshot is dropped.
-func (e *examination) checkLostCommits(r *state.Instance) {
+// checkLostCommits reports the newest snapshot that was saved from a replica with more commits than its primary, for as long as that snapshot exists.
+func (e *checker) checkLostCommits(r *state.Instance) {
 	for _, snap := range slices.Backward(e.s.ComponentSnapshots(r.CustodyKey())) {
 		if reconcile.HasLostCommits(snap) {
 			e.add(Problem{Code: CommitsLost, System: r.System, Service: r.Service, Since: snap.At, Hint: "isonomia snapshots " + r.Service,
@@ -163,19 +163,19 @@ func (e *examination) checkLostCommits(r *state.Instance) {
 	}
 }
 
-// checkProtection reports a running primary that has fewer replicas in sync than its model asks for.
-func (e *examination) checkProtection(r state.Instance, all state.Replication) {
+// checkReplicasInSync reports a running primary that has fewer replicas in sync than its model asks for.
+func (e *checker) checkReplicasInSync(r state.Instance, all state.Replication) {
 	policy, lags := e.s.PolicyOf(r.CustodyKey()), e.seen.Lags[r.CustodyKey()]
 	ready, gaps := e.replicaGaps(r, all, policy.Replicas)
-	_, advances := e.copying(r, cmp.Or(all.Nodes()...))
-	held := e.whyHeld(r)
+	_, advances := e.describeMirrorCopying(r, cmp.Or(all.Nodes()...))
+	held := e.heldWritesReason(r)
 	isExpected := !slices.ContainsFunc(gaps, func(g gap) bool { return !g.expected })
-	areOnTheirWay := isExpected && !e.hasFailedOver(r) && (e.wasJustAskedFor(r) || advances)
+	areOnTheirWay := isExpected && !e.hasFailedOver(r) && (e.wasRecentlyDeployed(r) || advances)
 	hasLostSync := held != "" && len(all.Nodes(state.Sync)) > 0
 	if ready >= policy.Replicas || areOnTheirWay && !hasLostSync {
 		return
 	}
-	confirms := func(node string) bool { // a standby outlives its agent
+	confirms := func(node string) bool { // a replica keeps streaming even if its node's agent is down
 		lag, observed := lags[node]
 		return lag.Streaming && lag.Bytes == 0 || !e.s.Nodes.At(node).Down && (lag.Streaming || !observed)
 	}
@@ -194,45 +194,45 @@ func (e *examination) checkProtection(r state.Instance, all state.Replication) {
 	default:
 		p.Code, p.Message = Unprotected, "no replica could take over "+r.Service+" if "+e.s.NodeName(r.Node)+" failed"
 	}
-	p.Message = withReason(p.Message, reasons(gaps))
+	p.Message = withReason(p.Message, joinReasons(gaps))
 	e.add(p)
 }
 
-// wasJustAskedFor reports whether a primary has just been deployed, started or moved.
-func (e *examination) wasJustAskedFor(r state.Instance) bool {
+// wasRecentlyDeployed reports whether a primary was deployed, started or moved within startGrace.
+func (e *checker) wasRecentlyDeployed(r state.Instance) bool {
 	in, _ := e.s.Intent(r.System, e.s.Systems.At(r.System).Intent)
 	return min(e.seen.Now.Sub(r.At), e.seen.Now.Sub(in.At)) < startGrace
 }
 
-func (e *examination) hasFailedOver(r state.Instance) bool {
+func (e *checker) hasFailedOver(r state.Instance) bool {
 	g, _ := e.s.Generation(r.System, r.First)
-	return g.Intent == e.s.Systems.At(r.System).Intent && e.repairs(r.System, r.First)
+	return g.Intent == e.s.Systems.At(r.System).Intent && e.isRepairGeneration(r.System, r.First)
 }
 
-// replicaGaps counts the replicas that could be promoted, and explains the others.
-func (e *examination) replicaGaps(r state.Instance, all state.Replication, wanted int) (ready int, gaps []gap) {
+// replicaGaps counts the replicas that could be promoted, and returns a reason for each one that is missing or not in sync.
+func (e *checker) replicaGaps(r state.Instance, all state.Replication, wanted int) (ready int, gaps []gap) {
 	for _, replica := range all.Replicas {
 		name := e.s.NodeName(replica.Node)
 		logs := logsHint(r.InstanceSpec, name)
 		switch trouble := ReplicaTrouble(e.s, replica, e.seen.Lags[r.CustodyKey()]); {
 		case e.s.Nodes.At(replica.Node).Down:
-			gaps = append(gaps, gap{why: name + " is down", since: e.seen.Nodes[replica.Node].GoneSince, hint: seeMembers, node: replica.Node})
+			gaps = append(gaps, gap{why: name + " is down", since: e.seen.Nodes[replica.Node].GoneSince, hint: membersHint, node: replica.Node})
 		case replica.Problem != "":
 			gaps = append(gaps, gap{why: "the replica on " + name + " is failing", hint: logs, node: replica.Node})
 		case trouble == "" && replica.Status == state.Sync:
 			ready++
 		default:
-			progress, _ := e.copying(r, replica.Node)
+			progress, _ := e.describeMirrorCopying(r, replica.Node)
 			gaps = append(gaps, gap{why: "on " + name + ", " + cmp.Or(trouble, progress, "the replica is not in sync yet"), hint: logs, expected: true})
 		}
 	}
 	if len(all.Replicas) < wanted {
 		obstacles := e.seen.ReplicaObstacles[r.CustodyKey()]
 		for _, why := range obstacles {
-			gaps = append(gaps, gap{why: why, hint: seeMembers})
+			gaps = append(gaps, gap{why: why, hint: membersHint})
 		}
-		if e.members() <= wanted {
-			gaps = append(gaps, gap{why: fmt.Sprintf("the primary and its replicas need %d nodes, and the cluster has %d", wanted+1, e.members()), hint: seeMembers})
+		if e.countMembers() <= wanted {
+			gaps = append(gaps, gap{why: fmt.Sprintf("the primary and its replicas need %d nodes, and the cluster has %d", wanted+1, e.countMembers()), hint: membersHint})
 		} else if len(obstacles) == 0 {
 			gaps = append(gaps, gap{why: "no node has been chosen for the replica yet", hint: "isonomia events", expected: true})
 		}

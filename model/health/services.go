@@ -12,17 +12,17 @@ import (
 )
 
 const (
-	startGrace   = time.Minute     // for which an instance that a person asked for may be on its way
-	stalledAfter = 5 * time.Minute // without a change of phase, after which a deployment counts as stuck
+	startGrace             = time.Minute     // how long a newly requested instance may take to start before it is reported
+	deploymentStallTimeout = 5 * time.Minute // a deployment is stuck if no instance has changed its phase for this long
 
-	// An instance is in a crash loop from this many restarts on, until it has run for crashFree.
-	crashRestarts = 2
-	crashFree     = time.Minute
+	// An instance is in a crash loop once it has restarted crashLoopRestarts times, until it has run for crashLoopResetTime.
+	crashLoopRestarts  = 2
+	crashLoopResetTime = time.Minute
 
-	maxReasons = 3 // in one message
+	maxItemsInMessage = 3 // the most reasons or names that one message lists
 )
 
-func (e *examination) checkSystem(system string, wanted Wanted) {
+func (e *checker) checkSystem(system string, wanted Wanted) {
 	services := map[string]bool{}
 	for name := range wanted.instances {
 		services[name] = true
@@ -38,7 +38,7 @@ func (e *examination) checkSystem(system string, wanted Wanted) {
 		}
 		e.checkInstance(r)
 		e.checkSnapshots(r)
-		e.checkOffsite(r)
+		e.checkBackupAge(r)
 		e.checkReplicas(r)
 	}
 	for name := range services {
@@ -51,7 +51,7 @@ func (e *examination) checkSystem(system string, wanted Wanted) {
 	e.checkDeployment(system, lastChange)
 }
 
-func (e *examination) checkDeployment(system string, lastChange time.Time) {
+func (e *checker) checkDeployment(system string, lastChange time.Time) {
 	sys := e.s.Systems.At(system)
 	in, _ := e.s.Intent(system, sys.Intent)
 	if in.At.After(lastChange) {
@@ -62,13 +62,13 @@ func (e *examination) checkDeployment(system string, lastChange time.Time) {
 		g, _ := e.s.Generation(system, sys.Generation)
 		e.add(Problem{Code: DeploymentStuck, System: system, Since: g.At, Hint: "isonomia history",
 			Message: fmt.Sprintf("the deployment of generation %d is stuck: %s", sys.Generation, in.Reason)})
-	case in.Outcome == state.Running && sys.Settled != sys.Intent && waits != "" && e.seen.Now.Sub(lastChange) > stalledAfter:
+	case in.Outcome == state.Running && sys.Settled != sys.Intent && waits != "" && e.seen.Now.Sub(lastChange) > deploymentStallTimeout:
 		e.add(Problem{Code: DeploymentStuck, System: system, Since: lastChange, Hint: "isonomia events",
 			Message: fmt.Sprintf("the deployment of generation %d makes no progress: %s", sys.Generation, waits)})
 	}
 }
 
-func (e *examination) checkInstance(r *state.Instance) {
+func (e *checker) checkInstance(r *state.Instance) {
 	seen, observed := e.seen.Instances[r.Key]
 	add := func(code Code, since time.Time, what, why string) {
 		node := e.s.NodeName(r.Node)
@@ -86,7 +86,7 @@ func (e *examination) checkInstance(r *state.Instance) {
 	case r.Phase == state.Sleeping && r.Attempts > 0 && r.Reason != "":
 		add(InstanceFailed, r.At, "failed when it last ran", r.Reason)
 	case r.Phase != state.Active || !observed || r.IsJob() || seen.Done:
-	case seen.Restarts >= crashRestarts && (!seen.Running || e.seen.Now.Sub(seen.Started) < crashFree):
+	case seen.Restarts >= crashLoopRestarts && (!seen.Running || e.seen.Now.Sub(seen.Started) < crashLoopResetTime):
 		add(InstanceCrashing, time.Time{}, fmt.Sprintf("keeps crashing (%d restarts)", seen.Restarts), seen.Trouble)
 	case seen.Unhealthy:
 		add(InstanceUnhealthy, time.Time{}, "is unhealthy", seen.Trouble)
@@ -95,24 +95,24 @@ func (e *examination) checkInstance(r *state.Instance) {
 	}
 }
 
-// gap is an instance that should serve and is not known to.
+// gap explains why one instance, replica or copy that should exist is missing or not serving.
 type gap struct {
 	why      string
 	since    time.Time
 	hint     string
-	waiting  bool // nothing is wrong with the instance itself
-	expected bool // it has just been asked for
+	waiting  bool // the instance is only waiting for something else
+	expected bool // it was requested recently, so its absence is not a problem yet
 
 	node  string   // id of the node that has the instance, or had it last; "" if unknown
-	needs []string // services without which it cannot serve
+	needs []string // the services that the instance depends on
 }
 
-// Count is how many instances of a service should serve, including those that fit on no node, and how many do.
+// Count has the number of instances of a service that should be serving, including any that fit on no node, and the number that are.
 type Count struct{ Wanted, Ready int }
 
-// Counts returns the numbers by which Problems judges the services of a system. They are zero for jobs and stopped services.
+// Counts returns the wanted and ready instances of each of a system's services, as Problems sees them. They are zero for jobs and stopped services.
 func Counts(s *state.State, seen Observations, system string) map[string]Count {
-	e, counts := &examination{s: s.Still(), seen: seen}, map[string]Count{}
+	e, counts := &checker{s: s.Still(), seen: seen}, map[string]Count{}
 	for name := range seen.Systems[system].instances {
 		counts[name] = Count{}
 	}
@@ -122,17 +122,17 @@ func Counts(s *state.State, seen Observations, system string) map[string]Count {
 		}
 	}
 	for name := range counts {
-		counts[name], _ = e.count(system, name, seen.Systems[system])
+		counts[name], _ = e.countInstances(system, name, seen.Systems[system])
 	}
 	return counts
 }
 
-// count also returns what is missing. Obsolete instances serve too, until their successors are ready.
-func (e *examination) count(system, service string, wanted Wanted) (_ Count, gaps []gap) {
+// countInstances counts a service's wanted and ready instances, and explains the missing ones. Obsolete instances count while they still serve.
+func (e *checker) countInstances(system, service string, wanted Wanted) (_ Count, gaps []gap) {
 	serving, placed, nodes := map[state.Slot]bool{}, 0, 0
 	for _, r := range e.s.ServiceInstances(system, service) {
 		if !r.Obsolete && (r.Job || r.Halted != "") {
-			return Count{}, nil // it is not meant to be running
+			return Count{}, nil // jobs and stopped services are not expected to serve
 		}
 		g, lacks := e.gapOf(r)
 		if !lacks {
@@ -152,15 +152,15 @@ func (e *examination) count(system, service string, wanted Wanted) (_ Count, gap
 			gaps = append(gaps, g)
 		}
 	}
-	want := placed + max(0, wanted.instances[service]-nodes)*max(1, placed/max(1, nodes)) // a missing node would have as many as the others
+	want := placed + max(0, wanted.instances[service]-nodes)*max(1, placed/max(1, nodes)) // assume that each missing node would run as many instances as the others
 	if placed < want {
-		gaps = append(gaps, e.unplaced(system, service, wanted))
+		gaps = append(gaps, e.unplacedGap(system, service, wanted))
 	}
 	return Count{Wanted: want, Ready: len(serving)}, gaps
 }
 
-func (e *examination) checkService(system, service string, wanted Wanted) {
-	n, gaps := e.count(system, service, wanted)
+func (e *checker) checkService(system, service string, wanted Wanted) {
+	n, gaps := e.countInstances(system, service, wanted)
 	if len(gaps) == 0 || n.Ready >= n.Wanted {
 		return
 	}
@@ -173,28 +173,28 @@ func (e *examination) checkService(system, service string, wanted Wanted) {
 	default:
 		p.Code, p.Message = ServiceWaiting, service+" waits to be started"
 	}
-	p.Message = withReason(p.Message, reasons(gaps))
+	p.Message = withReason(p.Message, joinReasons(gaps))
 	e.add(p)
 }
 
-// gapOf says why an instance is not known to serve; lacks is false if it serves.
-func (e *examination) gapOf(r state.Instance) (g gap, lacks bool) {
+// gapOf explains why an instance is not known to be serving. lacks is false if it is serving.
+func (e *checker) gapOf(r state.Instance) (g gap, lacks bool) {
 	n, name := e.s.Nodes.At(r.Node), e.s.NodeName(r.Node)
 	seen, observed := e.seen.Instances[r.Key]
 	leaderless, runs := e.seen.Leader == "", r.Phase == state.Active && !r.IsJob()
 	logs := logsHint(r.InstanceSpec, "")
 	switch {
-	case leaderless && seen.Running && !seen.Unhealthy: // whatever State says: nobody updates it
+	case leaderless && seen.Running && !seen.Unhealthy: // trust the node's report: without a leader, State is stale
 		return gap{}, false
 	case r.Phase == state.Lost || n.Down:
-		return gap{why: name + " is down" + e.caveat(r), since: e.seen.Nodes[r.Node].GoneSince, hint: e.remedyHint(r)}, true
+		return gap{why: name + " is down" + e.mayStillRunNote(r), since: e.seen.Nodes[r.Node].GoneSince, hint: e.remedyHint(r)}, true
 	case !observed && e.seen.Nodes[r.Node].Silent && (n.Away == 0 || leaderless):
-		return gap{why: name + " does not answer" + e.caveat(r), hint: seeMembers}, true
+		return gap{why: name + " does not answer" + e.mayStillRunNote(r), hint: membersHint}, true
 	case runs && !observed && leaderless:
 		return gap{why: name + " has not reported the service as running", hint: logs}, true
 	case runs && observed && !seen.Done && (!seen.Running || seen.Unhealthy):
 		return gap{why: "the instance on " + name + " is unhealthy or not running", hint: logs}, true
-	case r.Phase == state.Sleeping && r.Called: // a client waits
+	case r.Phase == state.Sleeping && r.Called: // not serving: a client is waiting for the instance to wake up
 	case r.Answers() || r.Serves():
 		return gap{}, false
 	}
@@ -206,32 +206,33 @@ func (e *examination) gapOf(r state.Instance) (g gap, lacks bool) {
 		gate := cmp.Or(state.MoveWaits(e.s, r), state.CanStart(e.s, r))
 		g.why, g.waiting, g.hint = cmp.Or(gate, g.why), true, "isonomia events"
 	}
-	g.expected = e.seen.Now.Sub(r.At) < startGrace && !e.repairs(r.System, r.First)
+	g.expected = e.seen.Now.Sub(r.At) < startGrace && !e.isRepairGeneration(r.System, r.First)
 	if r.Phase == state.Sleeping {
-		g.since, g.expected = time.Time{}, state.CanSettle(e.s, r.System) == "" // its dependencies are only waking
+		g.since, g.expected = time.Time{}, state.CanSettle(e.s, r.System) == "" // expected if its dependencies are merely waking up
 	}
 	return g, true
 }
 
-func (e *examination) caveat(r state.Instance) string {
-	if mayRunOn(e.s, r) {
+func (e *checker) mayStillRunNote(r state.Instance) string {
+	if mayStillRun(e.s, r) {
 		return " (the service may still be running on that node)"
 	}
 	return ""
 }
 
-// mayRunOn reports whether an instance may outlive the contact with its node. Only a lease or an orderly shutdown ends it.
-func mayRunOn(s *state.State, r state.Instance) bool {
+// mayStillRun reports whether an instance may keep running on a node that is unreachable. Only an expired lease or an orderly shutdown rules that
+// out.
+func mayStillRun(s *state.State, r state.Instance) bool {
 	return !s.Nodes.At(r.Node).Off && (r.Claim != 0 || r.MayRun) && !r.Job && !state.Leased(s, r)
 }
 
-// unplaced explains the instances that have no node.
-func (e *examination) unplaced(system, service string, wanted Wanted) gap {
-	g := gap{why: "none of the remaining nodes can run the service", hint: seeMembers, waiting: true}
+// unplacedGap explains why some of a service's instances could not be placed on any node.
+func (e *checker) unplacedGap(system, service string, wanted Wanted) gap {
+	g := gap{why: "none of the remaining nodes can run the service", hint: membersHint, waiting: true}
 	if why := wanted.unplaced[service]; why != "" {
 		g.why += " (" + why + ")"
 	}
-	g.since, g.node = e.lastDropped(system, service)
+	g.since, g.node = e.lastDroppedInstance(system, service)
 	for _, other := range wanted.needs[service] {
 		if !isPlaced(e.s, system, other) {
 			g.why, g.needs = "the service needs "+other+", which is not placed on any node", append(g.needs, other)
@@ -240,9 +241,9 @@ func (e *examination) unplaced(system, service string, wanted Wanted) gap {
 	return g
 }
 
-// lastDropped returns the time of the newest generation that took an instance from a service, and that instance's node;
-// zero values if none is kept.
-func (e *examination) lastDropped(system, service string) (at time.Time, node string) {
+// lastDroppedInstance returns when a generation last removed an instance of the service, and that instance's node. It returns zero values if State no
+// longer has that generation.
+func (e *checker) lastDroppedInstance(system, service string) (at time.Time, node string) {
 	for number := e.s.Systems.At(system).Generation; ; number-- {
 		g, kept := e.s.Generation(system, number)
 		if !kept {
@@ -254,7 +255,7 @@ func (e *examination) lastDropped(system, service string) (at time.Time, node st
 	}
 }
 
-// dependencies returns the services of an instance's DependsOn, in name order.
+// dependencies returns the sorted names of the services on which an instance depends.
 func dependencies(s *state.State, r state.Instance) (services []string) {
 	for _, on := range r.DependsOn {
 		_, service, _, _, isPlace := state.SplitPlace(on)
@@ -269,14 +270,14 @@ func dependencies(s *state.State, r state.Instance) (services []string) {
 	return slices.Compact(services)
 }
 
-func reasons(gaps []gap) string {
+func joinReasons(gaps []gap) string {
 	var all []string
 	for _, g := range gaps {
 		all = append(all, g.why)
 	}
 	slices.Sort(all)
-	if all = slices.Compact(all); len(all) > maxReasons {
-		all = append(all[:maxReasons], fmt.Sprintf("and %d more", len(all)-maxReasons))
+	if all = slices.Compact(all); len(all) > maxItemsInMessage {
+		all = append(all[:maxItemsInMessage], fmt.Sprintf("and %d more", len(all)-maxItemsInMessage))
 	}
 	return strings.Join(all, "; ")
 }

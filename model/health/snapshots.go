@@ -8,18 +8,18 @@ import (
 	"github.com/isonomia-mesh/isonomia/model/state"
 )
 
-// A scheduled snapshot is overdue when it is late by its own interval, within these bounds.
+// A scheduled snapshot is overdue when it is late by its own interval, but by at least minLateness and at most maxLateness.
 const (
-	leastLateness = 30 * time.Second
-	mostLateness  = 3 * time.Hour
+	minLateness = 30 * time.Second
+	maxLateness = 3 * time.Hour
 )
 
-func (e *examination) checkSnapshots(r *state.Instance) {
+func (e *checker) checkSnapshots(r *state.Instance) {
 	if !r.HasSnapshots() || r.Obsolete {
 		return
 	}
 	e.checkDrills(r.InstanceSpec)
-	e.checkHolders(r)
+	e.checkSnapshotCopies(r)
 	for _, p := range []Problem{e.scheduleProblem(*r), e.verificationProblem(*r), e.archiveProblem(*r)} {
 		if p.Code != "" {
 			p.System, p.Service, p.Node = r.System, r.Service, e.s.NodeName(r.Node)
@@ -28,27 +28,27 @@ func (e *examination) checkSnapshots(r *state.Instance) {
 	}
 }
 
-func (e *examination) scheduleProblem(r state.Instance) Problem {
+func (e *checker) scheduleProblem(r state.Instance) Problem {
 	due, scheduled := plan.NextSnapshot(e.s, r)
 	if !scheduled {
 		return Problem{}
 	}
 	p := Problem{Since: due, Hint: "isonomia snapshot " + r.Service}
 	every := plan.SnapshotInterval(e.s, r.System, r.Service)
-	late := min(e.seen.Now.Sub(due), e.seen.Now.Sub(r.At)) // it may have slept or been stopped until now
+	late := min(e.seen.Now.Sub(due), e.seen.Now.Sub(r.At)) // do not count time in which the instance was asleep or stopped
 	if why := e.seen.Instances[r.Key].SnapshotFailure; why != "" {
 		p.Code, p.Message = SnapshotFailing, withReason("the scheduled snapshots of "+r.Service+" fail", why)
-	} else if late > min(max(every, leastLateness), mostLateness) {
+	} else if late > min(max(every, minLateness), maxLateness) {
 		p.Code, p.Message = SnapshotOverdue, "the scheduled snapshot of "+r.Service+" is overdue"
 	}
 	isUnasked := p.Code != "" && e.s.PolicyOf(r.CustodyKey()).Copies == 1 && plan.WhyScheduled(e.s, r, e.seen.Now) == plan.WhySecondCopy
 	if isUnasked {
-		p.Hint = "isonomia df" // a snapshot by hand would take the room that this one leaves
+		p.Hint = "isonomia df" // a manual snapshot would use up the disk space that the second copy leaves free
 	}
 	return p
 }
 
-func (e *examination) verificationProblem(r state.Instance) Problem {
+func (e *checker) verificationProblem(r state.Instance) Problem {
 	// A bad snapshot stays a problem until a newer one is verified.
 	snap, _ := e.s.NewestSnapshot(r.CustodyKey(), func(snap state.Snapshot) bool { return snap.Bad() || !snap.Proven.IsZero() })
 	if !snap.Bad() {

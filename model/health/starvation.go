@@ -11,63 +11,63 @@ import (
 	"github.com/isonomia-mesh/isonomia/model/state"
 )
 
-// Resource is what a node can be starved of. It is the Subject of NodeStarved.
+// Resource names something that an overloaded node can be short of. It is the Subject of a NodeStarved problem.
 type Resource string
 
-// Resources.
+// The values of Resource.
 const (
 	Memory    Resource = "memory"
 	Processor Resource = "processor"
 	Disk      Resource = "disk"
 )
 
-// HeardPressure is a Pressure with the time at which it arrived.
+// HeardPressure is a node's Pressure report, with the local time at which the report arrived.
 type HeardPressure struct {
 	Pressure
 	At time.Time
 }
 
 const (
-	// starvedAfter is how long stalls must last to be a problem, and hoggedAfter to be worth an alert although nothing has failed yet.
-	starvedAfter = 40 * time.Second
-	hoggedAfter  = 2 * time.Minute
-	// killMatters is for how long a kill is a problem: long enough for an alert.
-	killMatters = 90 * time.Second
-	// reportHolds is for how long the last report of a silent node stands in for a new one.
-	reportHolds = 2 * time.Minute
-	// limitKills is how many processes must have died of a service's own limit. One large request pages nobody.
-	limitKills = 3
+	// Stalls become a problem after starvedAfter. A CPU shortage becomes a warning after cpuHogWarningAfter, even if nothing has failed yet.
+	starvedAfter       = 40 * time.Second
+	cpuHogWarningAfter = 2 * time.Minute
+	// killReportedFor is how long an out-of-memory kill is reported as a problem. It is long enough for an alert to fire.
+	killReportedFor = 90 * time.Second
+	// pressureReportTTL is how long a node's last pressure report is still used after the node stops answering.
+	pressureReportTTL = 2 * time.Minute
+	// minLimitKills is how many kills at a service's own memory limit make a problem, so that a single large request alerts nobody.
+	minLimitKills = 3
 
-	// Shares of the time.
-	memoryStall = 0.1
-	workStall   = 0.5 // for a processor or a disk
-	heavySteal  = 0.3
+	// Thresholds for the fraction of time that tasks are stalled, from which a node counts as overloaded.
+	memoryStallThreshold    = 0.1
+	cpuOrDiskStallThreshold = 0.5 // for CPU and disk
+	cpuStealThreshold       = 0.3
 
-	seeTop = "isonomia top --since 1h"
+	topHint = "isonomia top --since 1h"
 )
 
-// remedies are for a service that is the largest consumer.
-var remedies = map[Resource]string{
+// largestConsumerAdvice has the advice to show if the largest consumer of a resource is a service.
+var largestConsumerAdvice = map[Resource]string{
 	Memory:    "if that service leaks memory, set a memory limit; if the service needs that much, reserve the memory, so that other services are killed first when memory runs out",
 	Processor: "limit that service's CPU cores (cpus in a Compose file), or move the service to another node",
 }
 
-// of returns the share in which work has waited for a resource, and whether that is too much.
-func (s Stalls) of(r Resource) (share float64, starved bool) {
+// stallShare returns the fraction of time in which tasks waited for a resource, and whether it reaches the threshold for an overloaded node.
+func (s Stalls) stallShare(r Resource) (share float64, starved bool) {
 	switch r {
 	case Memory:
-		return s.Memory, s.Memory >= memoryStall
+		return s.Memory, s.Memory >= memoryStallThreshold
 	case Processor:
-		return max(s.CPU, s.Steal), s.CPU >= workStall || s.Steal >= heavySteal
+		return max(s.CPU, s.Steal), s.CPU >= cpuOrDiskStallThreshold || s.Steal >= cpuStealThreshold
 	case Disk:
 	}
-	return s.Disk, s.Disk >= workStall && s.Memory < memoryStall // a machine that thrashes waits for its disk, too
+	return s.Disk, s.Disk >= cpuOrDiskStallThreshold && s.Memory < memoryStallThreshold // under memory pressure, disk stalls are only a symptom of thrashing
 }
 
-// shortage returns for how long a node has been starved of a resource, and the mean of its stalls.
+// shortage returns how long a node has been short of a resource without a break, and the mean fraction of that time that was stalled.
 func (p Pressure) shortage(r Resource) (span time.Duration, mean float64) {
 	for _, s := range p.Stalls {
-		share, starved := s.of(r)
+		share, starved := s.stallShare(r)
 		if !starved {
 			break
 		}
@@ -77,11 +77,11 @@ func (p Pressure) shortage(r Resource) (span time.Duration, mean float64) {
 	return span, mean / max(1, span.Seconds())
 }
 
-// Brief drops the stalls that are over, which is usually all of them.
+// Brief returns p with only the stalls of a shortage that is still going on, which usually means none.
 func (p Pressure) Brief() Pressure {
 	isCalm := func(s Stalls) bool {
 		return !slices.ContainsFunc([]Resource{Memory, Processor, Disk}, func(r Resource) bool {
-			_, starved := s.of(r)
+			_, starved := s.stallShare(r)
 			return starved
 		})
 	}
@@ -91,13 +91,13 @@ func (p Pressure) Brief() Pressure {
 	return p
 }
 
-func (e *examination) checkPressure(n state.Node) {
+func (e *checker) checkPressure(n state.Node) {
 	heard := e.seen.Pressures[n.ID]
 	asOf := e.seen.Now
 	if n.Down {
 		asOf = cmp.Or(e.seen.Nodes[n.ID].GoneSince, asOf)
 	}
-	isStale := asOf.Sub(heard.At) > reportHolds || e.seen.Now.Sub(heard.At) > PressureSpan
+	isStale := asOf.Sub(heard.At) > pressureReportTTL || e.seen.Now.Sub(heard.At) > PressureSpan
 	if isStale || n.Left || n.Removed || n.Off {
 		return
 	}
@@ -109,10 +109,11 @@ func (e *examination) checkPressure(n state.Node) {
 	}
 }
 
-// checkShortage only informs of a node that works hard. It becomes a warning as the cause of another problem: see attribute.
-func (e *examination) checkShortage(n state.Node, heard HeardPressure, r Resource) {
-	p := Problem{Code: NodeStarved, Node: n.Name, Subject: string(r), Hint: seeTop}
-	largest := heard.largest(r)
+// checkShortage reports a node that is short of a resource. A node that is merely busy gets the severity Info, which assignCauses raises to Warning
+// if the shortage causes another problem.
+func (e *checker) checkShortage(n state.Node, heard HeardPressure, r Resource) {
+	p := Problem{Code: NodeStarved, Node: n.Name, Subject: string(r), Hint: topHint}
+	largest := heard.largestConsumer(r)
 	span, share := heard.shortage(r)
 	var signs []string
 	if wasItsLastWord := n.Down && r == Memory && span > 0; span >= starvedAfter || wasItsLastWord {
@@ -120,7 +121,7 @@ func (e *examination) checkShortage(n state.Node, heard HeardPressure, r Resourc
 		signs = append(signs, fmt.Sprintf("processes wait for this resource %.0f%% of the time", 100*share))
 	}
 	hasOtherCause := func(k Kill) bool { return k.Limit > 0 || k.Victim.Work != ServiceWork }
-	if kills := slices.DeleteFunc(slices.Clone(heard.Kills), hasOtherCause); r == Memory && len(kills) > 0 && kills[0].Age <= killMatters {
+	if kills := slices.DeleteFunc(slices.Clone(heard.Kills), hasOtherCause); r == Memory && len(kills) > 0 && kills[0].Age <= killReportedFor {
 		k := kills[0]
 		p.Since = cmp.Or(p.Since, heard.At.Add(-kills[len(kills)-1].Age))
 		signs = append(signs, "a process of "+k.Victim.label()+" was killed")
@@ -129,18 +130,18 @@ func (e *examination) checkShortage(n state.Node, heard HeardPressure, r Resourc
 	if len(signs) == 0 {
 		return
 	}
-	isStolen := r == Processor && heard.Stalls[0].Steal >= heavySteal
+	isStolen := r == Processor && heard.Stalls[0].Steal >= cpuStealThreshold
 	if isStolen {
 		signs = append(signs, fmt.Sprintf("the hypervisor gives %.0f%% of the CPU time to other virtual machines (steal)", 100*heard.Stalls[0].Steal))
 	}
-	if largest.amount(r) > 0 {
+	if largest.usageOf(r) > 0 {
 		signs = append(signs, "the largest consumer is "+largest.label()+", with "+heard.describeUse(largest, r))
 	}
-	if largest.Work == ServiceWork && remedies[r] != "" && !isStolen {
-		signs = append(signs, remedies[r])
+	if largest.Work == ServiceWork && largestConsumerAdvice[r] != "" && !isStolen {
+		signs = append(signs, largestConsumerAdvice[r])
 	}
 	isHogged := isStolen || r == Processor && largest.Work == ServiceWork && largest.CPU >= heard.Cores/2
-	if r != Memory && (!isHogged || span < hoggedAfter) {
+	if r != Memory && (!isHogged || span < cpuHogWarningAfter) {
 		p.Severity = Info
 	}
 	lacks := map[Resource]string{Memory: "memory", Processor: "CPU time", Disk: "disk throughput"}[r]
@@ -152,48 +153,48 @@ func (e *examination) checkShortage(n state.Node, heard HeardPressure, r Resourc
 	e.add(p)
 }
 
-// checkMemoryLimits reports the services whose processes keep dying of their own limits.
-func (e *examination) checkMemoryLimits(n state.Node, heard HeardPressure) {
+// checkMemoryLimits reports the services whose processes are repeatedly killed for exceeding the service's memory limit.
+func (e *checker) checkMemoryLimits(n state.Node, heard HeardPressure) {
 	kills := map[plan.ServiceID][]Kill{}
 	for _, k := range heard.Kills {
 		if _, examined := e.seen.Systems[k.Victim.System]; examined && k.Limit > 0 && k.Victim.Work == ServiceWork {
-			kills[k.Victim.id()] = append(kills[k.Victim.id()], k)
+			kills[k.Victim.serviceID()] = append(kills[k.Victim.serviceID()], k)
 		}
 	}
 	for id, all := range kills {
 		deployed, wanted := e.deployedAt(id.System, id.Service)
 		all = slices.DeleteFunc(all, func(k Kill) bool { return heard.At.Add(-k.Age).Before(deployed) })
-		if !wanted || len(all) < limitKills || all[0].Age > killMatters || !id.IsOn(e.s, n.ID) {
+		if !wanted || len(all) < minLimitKills || all[0].Age > killReportedFor || !id.IsOn(e.s, n.ID) {
 			continue
 		}
-		e.add(Problem{Code: MemoryLimitHit, System: id.System, Service: id.Service, Node: n.Name, Since: heard.At.Add(-all[len(all)-1].Age), Hint: seeTop,
+		e.add(Problem{Code: MemoryLimitHit, System: id.System, Service: id.Service, Node: n.Name, Since: heard.At.Add(-all[len(all)-1].Age), Hint: topHint,
 			Message: fmt.Sprintf("%s on %s needs more than its memory limit of %s: processes were killed %d times; raise the limit, or run fewer worker processes",
 				id.Service, n.Name, diskSize(all[0].Limit), len(all))})
 	}
 }
 
-// largestBehind returns the end of a message, with the largest consumer of processor time where p's service works.
-func (e *examination) largestBehind(p Problem) (text string) {
-	most := 0.25 // of a machine; below that, the service waits for something else
-	for _, id := range e.nodesBehind(p) {
+// describeLargestCPUConsumer returns a message suffix that names the largest CPU consumer on the nodes of p's service and its dependencies, or "".
+func (e *checker) describeLargestCPUConsumer(p Problem) (text string) {
+	most := 0.25 // fraction of a machine; with less CPU in use, the service must be waiting for something else
+	for _, id := range e.nodesOfServiceAndDependencies(p) {
 		heard := e.seen.Pressures[id]
-		c := heard.largest(Processor)
-		if heard.Cores <= 0 || c.CPU/min(heard.Cores, 2) < most || e.seen.Now.Sub(heard.At) > reportHolds {
+		c := heard.largestConsumer(Processor)
+		if heard.Cores <= 0 || c.CPU/min(heard.Cores, 2) < most || e.seen.Now.Sub(heard.At) > pressureReportTTL {
 			continue
 		}
-		most = c.CPU / min(heard.Cores, 2) // most programs cannot fill a large machine
+		most = c.CPU / min(heard.Cores, 2) // count at most two cores, because most programs cannot use more
 		text = fmt.Sprintf("; the largest consumer on %s is %s, with %s", e.s.NodeName(id), c.label(), heard.describeUse(c, Processor))
 	}
 	return text
 }
 
-// hasGreedyNeighbour reports whether p's service lacks processor time that neither it nor what it needs has taken.
-func (e *examination) hasGreedyNeighbour(p Problem) bool {
-	involved := append(e.needs(p.System, p.Service), p.Service)
-	return slices.ContainsFunc(e.nodesBehind(p), func(id string) bool {
+// hasCPUHogNeighbour reports whether p's service is short of CPU because of an unrelated service on the same node.
+func (e *checker) hasCPUHogNeighbour(p Problem) bool {
+	involved := append(e.dependenciesOfService(p.System, p.Service), p.Service)
+	return slices.ContainsFunc(e.nodesOfServiceAndDependencies(p), func(id string) bool {
 		heard := e.seen.Pressures[id]
 		span, _ := heard.shortage(Processor)
-		c := heard.largest(Processor)
+		c := heard.largestConsumer(Processor)
 		return span >= starvedAfter && c.Work == ServiceWork && (c.System != p.System || !slices.Contains(involved, c.Service))
 	})
 }

@@ -8,16 +8,16 @@ import (
 	"github.com/isonomia-mesh/isonomia/model/state"
 )
 
-// SteeringProblems returns what is wrong with the floating addresses of an ingress, and with the DNS records that the cluster keeps for it.
+// SteeringProblems returns the problems of an ingress's floating IP addresses, and of the DNS records that the cluster manages for it.
 func SteeringProblems(s *state.State, system string, in state.Ingress) []Problem {
-	e := &examination{s: s}
-	e.checkSteering(system, in)
-	return e.found
+	e := &checker{s: s}
+	e.checkDNSAndFloatingIPs(system, in)
+	return e.problems
 }
 
-func (e *examination) checkSteering(system string, in state.Ingress) {
+func (e *checker) checkDNSAndFloatingIPs(system string, in state.Ingress) {
 	for _, ip := range in.Floating {
-		if p := floatingProblem(e.s, system, in, ip); p.Message != "" {
+		if p := floatingIPProblem(e.s, system, in, ip); p.Message != "" {
 			p.Code, p.System, p.Subject = FloatingAddressFailing, system, in.Name()+" "+ip
 			p.Message = fmt.Sprintf("the floating address %s of %s %s", ip, in.Name(), p.Message)
 			e.add(p)
@@ -25,13 +25,14 @@ func (e *examination) checkSteering(system string, in state.Ingress) {
 	}
 	for _, host := range in.Hosts {
 		if in.KeepsRecords() {
-			e.checkRecords(serving.Kept{Host: host, System: system, Ingress: in})
+			e.checkDNSRecords(serving.Kept{Host: host, System: system, Ingress: in})
 		}
 	}
 }
 
-// floatingProblem leaves a holder that fails its visitors to checkHosts. Its message lacks the subject.
-func floatingProblem(s *state.State, system string, in state.Ingress, ip string) Problem {
+// floatingIPProblem returns the problem of a floating IP address, if any; the caller puts the address in front of its Message. If the address's node
+// cannot serve clients, checkHosts reports that instead.
+func floatingIPProblem(s *state.State, system string, in state.Ingress, ip string) Problem {
 	a := s.Addresses.At(ip)
 	if !a.FloatsFor(system) {
 		return Problem{Message: "is not in use: an admin has not allowed it for this system", Hint: "isonomia addresses add " + ip + " --floating"}
@@ -57,10 +58,10 @@ func floatingProblem(s *state.State, system string, in state.Ingress, ip string)
 	if len(unable) == 0 {
 		return Problem{}
 	}
-	return Problem{Message: "is not assigned to any node that can serve clients: " + reasons(unable), Hint: "isonomia addresses"}
+	return Problem{Message: "is not assigned to any node that can serve clients: " + joinReasons(unable), Hint: "isonomia addresses"}
 }
 
-func (e *examination) checkRecords(k serving.Kept) {
+func (e *checker) checkDNSRecords(k serving.Kept) {
 	records := e.s.DNSRecords.At(k.Host)
 	p := Problem{Code: DNSUpdateFailing, System: k.System, Subject: k.Host, Hint: "isonomia ingress"}
 	own, foreign := k.Divide(e.s, records.Live)
@@ -80,20 +81,20 @@ func (e *examination) checkRecords(k serving.Kept) {
 	case len(irreplaceable) > 0:
 		p.Code = DNSRecordsForeign
 		p.Hint = "isonomia addresses add --help"
-		p.Message = fmt.Sprintf("%s leads to %s, and the cluster knows no public address of that IP version for its nodes: add the nodes' public addresses before you let the cluster manage (adopt) the host's DNS records", k.Host, someOf(irreplaceable))
+		p.Message = fmt.Sprintf("%s leads to %s, and the cluster knows no public address of that IP version for its nodes: add the nodes' public addresses before you let the cluster manage (adopt) the host's DNS records", k.Host, joinTruncated(irreplaceable))
 	case len(own) == 0:
 		p.Code, p.Hint = DNSRecordsForeign, "isonomia ingress adopt "+k.Host
-		p.Message = fmt.Sprintf("%s leads to %s and not to the cluster; Isonomia replaces DNS records that it did not create only when you ask it to", k.Host, someOf(foreign))
+		p.Message = fmt.Sprintf("%s leads to %s and not to the cluster; Isonomia replaces DNS records that it did not create only when you ask it to", k.Host, joinTruncated(foreign))
 	default:
 		p.Code, p.Hint = DNSRecordsForeign, "isonomia ingress adopt "+k.Host
-		p.Message = fmt.Sprintf("%s also leads to %s, which is not the address of a known node, so the cluster cannot check whether clients are served there", k.Host, someOf(foreign))
+		p.Message = fmt.Sprintf("%s also leads to %s, which is not the address of a known node, so the cluster cannot check whether clients are served there", k.Host, joinTruncated(foreign))
 	}
 	e.add(p)
 }
 
-func someOf(values []string) string {
-	if len(values) > maxReasons {
-		return fmt.Sprintf("%s and %d more", strings.Join(values[:maxReasons], ", "), len(values)-maxReasons)
+func joinTruncated(values []string) string {
+	if len(values) > maxItemsInMessage {
+		return fmt.Sprintf("%s and %d more", strings.Join(values[:maxItemsInMessage], ", "), len(values)-maxItemsInMessage)
 	}
 	return strings.Join(values, ", ")
 }

@@ -10,53 +10,53 @@ import (
 type Tally struct {
 	Requests int `json:"requests,omitempty"`
 	Failed   int `json:"failed,omitempty"`
-	// Unanswered ones have waited for HangsAfter and still do, or their clients have given up. Requests need not include them.
+	// Unanswered counts requests that waited for HangsAfter, and are still waiting or were given up by their clients. Requests may not include them.
 	Unanswered int `json:"unanswered,omitempty"`
 
-	// Refused are those of Failed for which the ingress had no room.
+	// Refused counts the Failed requests that the ingress rejected because too many were waiting.
 	Refused int `json:"refused,omitempty"`
-	// A request that has not failed is at most one of these three.
-	Files int `json:"files,omitempty"` // a picture, a script or the like, which came promptly
-	Slow  int `json:"slow,omitempty"`  // answered after SlowAfter
-	Polls int `json:"polls,omitempty"` // answered after HangsAfter, and no page: it may be meant to wait
-	// Pages that a person has opened are never meant to wait. HungPages are among Unanswered, and not among Pages.
+	// A successful request is counted in at most one of Files, Slow and Polls.
+	Files int `json:"files,omitempty"` // static files, such as images and scripts, that were served promptly
+	Slow  int `json:"slow,omitempty"`  // answered later than SlowAfter
+	Polls int `json:"polls,omitempty"` // answered later than HangsAfter, and not a web page: probably long polls
+	// Pages counts web pages that a browser opened, which are never long polls. HungPages are counted in Unanswered, and not in Pages.
 	Pages     int `json:"pages,omitempty"`
 	HungPages int `json:"hung_pages,omitempty"`
-	// SlowUploads have kept an instance waiting for SlowAfter.
+	// SlowUploads counts requests whose body arrived so slowly that an instance waited for SlowAfter.
 	SlowUploads int `json:"slow_uploads,omitempty"`
-	// NoVerdict ones have ended at a forward authentication that failed. They say nothing about the service, and are not among Requests.
+	// NoVerdict counts requests for which the forward authentication service failed. They never reached the service, and are not in Requests.
 	NoVerdict int `json:"no_verdict,omitempty"`
 }
 
-// TallySpan is how long a proxy remembers requests.
+// TallySpan is how long a proxy keeps its request counts.
 const TallySpan = 5 * time.Minute
 
 // HangsAfter is how long a request may wait for the beginning of its response, before it counts as unanswered.
 const HangsAfter = 10 * time.Second
 
-// SlowAfter is the wait from which a request counts as slow.
+// SlowAfter is the response time from which a request counts as slow.
 const SlowAfter = 2 * time.Second
 
-// TallyQuery asks the proxies for recent requests. It has ages and no times, because the nodes' clocks may differ.
+// TallyQuery asks the proxies for their recent request counts. It uses ages instead of timestamps, because the nodes' clocks may differ.
 type TallyQuery struct {
-	System   string `json:"system,omitempty"`   // "" = all
-	Service  string `json:"service,omitempty"`  // "" = all
-	Upstream string `json:"upstream,omitempty"` // the id of the node that got them; "" = any or none
-	// Ages ascend. Each ends a period, for which the answer has a Tally.
+	System   string `json:"system,omitempty"`   // empty for all systems
+	Service  string `json:"service,omitempty"`  // empty for all services
+	Upstream string `json:"upstream,omitempty"` // count only requests sent to the node with this id; empty for all requests
+	// Ages divides the past into periods, in ascending order. The answer has one Tally for each period.
 	Ages []time.Duration `json:"ages"`
 }
 
-// Tallies answer a TallyQuery, by system and service. A service without requests is left out.
+// Tallies is the answer to a TallyQuery: a Tally for each period, by system and service. Services without requests are omitted.
 type Tallies map[string]map[string][]Tally
 
-// Of returns the periods of a service, which are empty if it has had no request.
+// Of returns a service's Tally for each period. They are all zero if the service has had no requests.
 func (all Tallies) Of(system, service string, periods int) []Tally {
 	out := make([]Tally, periods)
 	copy(out, all[system][service])
 	return out
 }
 
-// Add adds to one of a service's periods.
+// Add adds t to a service's Tally for one period.
 func (all Tallies) Add(system, service string, periods, period int, t Tally) {
 	if all[system] == nil {
 		all[system] = map[string][]Tally{}
@@ -67,10 +67,10 @@ func (all Tallies) Add(system, service string, periods, period int, t Tally) {
 	all[system][service][period] = all[system][service][period].Plus(t)
 }
 
-// maxTally keeps sums from overflowing.
+// maxTally is the limit on a request count reported by another node, which keeps sums from overflowing.
 const maxTally = 1 << 30
 
-// Merge adds the answer of one proxy, for the systems that it may speak of. It drops what cannot be true.
+// Merge adds one proxy's answer to all, but only for the systems that the proxy's node is trusted with. It drops impossible counts.
 func (all Tallies) Merge(answer Tallies, periods int, trusted func(system string) bool) {
 	for system, services := range answer {
 		if !trusted(system) {
@@ -87,50 +87,55 @@ func (all Tallies) Merge(answer Tallies, periods int, trusted func(system string
 }
 
 func (t Tally) isPossible() bool {
-	counts := []int{t.Requests, t.Failed, t.Unanswered, t.Refused, t.Files, t.Slow, t.Polls, t.Pages, t.HungPages, t.SlowUploads, t.NoVerdict, t.prompt(), t.errors()}
+	counts := []int{t.Requests, t.Failed, t.Unanswered, t.Refused, t.Files, t.Slow, t.Polls, t.Pages, t.HungPages, t.SlowUploads, t.NoVerdict, t.promptAnswers(), t.serviceErrors()}
 	return slices.Min(counts) >= 0 && slices.Max(counts) < maxTally
 }
 
-// Plus returns the sum.
+// Plus returns the field-by-field sum of t and o.
 func (t Tally) Plus(o Tally) Tally {
 	return Tally{Requests: t.Requests + o.Requests, Failed: t.Failed + o.Failed, Unanswered: t.Unanswered + o.Unanswered,
 		Refused: t.Refused + o.Refused, Files: t.Files + o.Files, Slow: t.Slow + o.Slow, Polls: t.Polls + o.Polls,
 		Pages: t.Pages + o.Pages, HungPages: t.HungPages + o.HungPages, SlowUploads: t.SlowUploads + o.SlowUploads, NoVerdict: t.NoVerdict + o.NoVerdict}
 }
 
-// errors counts the failures that are the service's.
-func (t Tally) errors() int { return t.Failed - t.Refused }
+// serviceErrors counts the failed requests, except those that the ingress itself refused.
+func (t Tally) serviceErrors() int { return t.Failed - t.Refused }
 
-// worked counts the answers that show that the program works. It may serve files without that.
-func (t Tally) worked() int { return t.Requests - t.Failed - t.Files }
+// dynamicAnswers counts the successful responses other than static files, because a hung program may still serve static files.
+func (t Tally) dynamicAnswers() int { return t.Requests - t.Failed - t.Files }
 
-func (t Tally) prompt() int { return t.worked() - t.Slow - t.Polls }
+func (t Tally) promptAnswers() int { return t.dynamicAnswers() - t.Slow - t.Polls }
 
-// hung counts the unanswered requests beyond those that a server leaves which is only slow, or holds long polls.
-func (t Tally) hung() int { return max(0, t.Unanswered-waitingPerLateAnswer*(t.Slow+t.Polls)) }
+// hungRequests counts the unanswered requests beyond the number expected from a server that is merely slow, or that holds long polls.
+func (t Tally) hungRequests() int { return max(0, t.Unanswered-waitingPerLateAnswer*(t.Slow+t.Polls)) }
 
-// delayed counts the requests whose visitors have found the service slow.
-func (t Tally) delayed() int {
+// delayedRequests counts the requests whose clients experienced the service as slow.
+func (t Tally) delayedRequests() int {
 	return t.Slow + t.Refused + max(t.HungPages, t.Unanswered-waitingPerLateAnswer*t.Polls)
 }
 
 const (
-	minFailures  = 5   // fewer prove nothing
-	failingShare = 0.1 // of the requests, above the usual share
-	outageShare  = 0.5
-	// waitingPerLateAnswer is well above the one that long polls reach: each of those waits, and is answered in the end.
+	minFailedRequests = 5   // fewer failed requests are not significant
+	failingErrorRate  = 0.1 // fraction of failed requests, above the usual one, from which a service counts as failing
+	outageErrorRate   = 0.5
+	// waitingPerLateAnswer is how many unanswered requests are tolerated per late answer. Long polls cause about one, because each waits and is then
+	// answered.
 	waitingPerLateAnswer = 9
-	// waitingPerPromptAnswer is above the one long poll that a visitor leaves behind with each page.
+	// waitingPerPromptAnswer is how many waiting requests are tolerated per prompt answer. A browser may leave one long poll open for each page.
 	waitingPerPromptAnswer = 2
 )
 
-// MayBeFailing reports whether so many requests have failed that it is worth comparing them with others.
-func (t Tally) MayBeFailing() bool { return t.errors() >= minFailures && t.share() >= failingShare }
+// MayBeFailing reports whether enough requests have failed to justify a comparison with the usual error rate.
+func (t Tally) MayBeFailing() bool {
+	return t.serviceErrors() >= minFailedRequests && t.errorRate() >= failingErrorRate
+}
 
-func (t Tally) share() float64 { return float64(t.errors()) / float64(max(1, t.Requests-t.Refused)) }
+func (t Tally) errorRate() float64 {
+	return float64(t.serviceErrors()) / float64(max(1, t.Requests-t.Refused))
+}
 
-// exceeds reports whether clearly more requests fail than usual: by failingShare, and by three standard deviations.
-func (t Tally) exceeds(usual float64) bool {
+// exceedsErrorRate reports whether the error rate is clearly above usual: by at least failingErrorRate, and by three standard deviations.
+func (t Tally) exceedsErrorRate(usual float64) bool {
 	chance := 3 * math.Sqrt(usual*(1-usual)/float64(t.Requests))
-	return t.share() >= usual+max(chance, failingShare)
+	return t.errorRate() >= usual+max(chance, failingErrorRate)
 }

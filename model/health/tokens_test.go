@@ -10,7 +10,7 @@ import (
 
 func TestJoinTokensAreAnnounced(t *testing.T) {
 	t.Parallel()
-	e := &examination{s: &state.State{}, seen: Observations{Now: modeltest.Epoch}}
+	e := &checker{s: &state.State{}, seen: Observations{Now: modeltest.Epoch}}
 	for id, tc := range map[string]struct {
 		role                    string
 		uses, daysOld, daysLeft int
@@ -24,7 +24,7 @@ func TestJoinTokensAreAnnounced(t *testing.T) {
 			Created: e.seen.Now.AddDate(0, 0, -tc.daysOld), Expires: e.seen.Now.AddDate(0, 0, tc.daysLeft)})
 	}
 	e.checkTokens()
-	if !slices.EqualFunc(e.found, []string{"ending"}, func(p Problem, id string) bool { return p.Subject == id }) {
-		t.Errorf("announced: %+v", e.found)
+	if !slices.EqualFunc(e.problems, []string{"ending"}, func(p Problem, id string) bool { return p.Subject == id }) {
+		t.Errorf("announced: %+v", e.problems)
 	}
 }

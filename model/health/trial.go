@@ -9,10 +9,10 @@ import (
 	"github.com/isonomia-mesh/isonomia/model/state"
 )
 
-// A new version of a published service is compared with the one that it replaces: by a visit before it gets requests,
-// and by its real requests at the end of its trial. It fails only where it is worse, so that a broken site can be mended.
+// This file compares a new version of a published service with the previous one: by a test request (a visit) before it gets traffic, and by real
+// requests at the end of its observation period. It fails only if it is worse, so a broken site can still be updated.
 
-// Compared returns the visits by which an instance is judged; none unless a person is deploying or recovering it.
+// Compared returns the test requests with which a new instance is checked. There are none unless a user is deploying, rolling back or recovering it.
 func Compared(s *state.State, r state.Instance) []state.Visit {
 	sys := s.Systems.At(r.System)
 	if s.Version < state.VisitVersion || sys.Published == nil || r.Update == nil || r.Update.NoCompare || r.Obsolete || r.IsJob() {
@@ -31,18 +31,18 @@ func Compared(s *state.State, r state.Instance) []state.Visit {
 	return visits
 }
 
-// MayFail reports whether a Verdict that fails ends the instance. A recovery has nothing to go back to, so there it only warns.
+// MayFail reports whether a failing Verdict fails the instance. During a recovery it is only a warning, because there is no version to roll back to.
 func MayFail(s *state.State, r state.Instance) bool {
 	in, _ := s.Intent(r.System, s.Systems.At(r.System).Intent)
 	return in.Kind != state.KindRecover
 }
 
-// GetsRequest reports whether a visit sends its request, or only connects. A written check is the author's word on what to ask.
+// GetsRequest reports whether a visit sends an HTTP request, or only opens a connection. It only connects if the user has written a health check.
 func GetsRequest(r state.Instance, v state.Visit) bool {
 	return !v.H2C && !v.TLS && (r.Spec.Health == nil || r.Spec.Health.Inherits())
 }
 
-// Predecessor returns a running instance that r replaces, preferably on its own node.
+// Predecessor returns a running instance of the previous version that r replaces, preferably on r's node.
 func Predecessor(s *state.State, r state.Instance) (old state.Instance, found bool) {
 	for _, o := range s.ServiceInstances(r.System, r.Service) {
 		runs := o.Phase == state.Active && !o.Trial && !s.Nodes.At(o.Node).Down
@@ -53,27 +53,27 @@ func Predecessor(s *state.State, r state.Instance) (old state.Instance, found bo
 	return old, found
 }
 
-// Reception is how an instance takes a visit. Nodes send it to each other.
+// Reception classifies an instance's response to a test request (a visit). Nodes send these values to each other.
 type Reception string
 
-// Receptions.
+// The values of Reception.
 const (
 	NotAsked    Reception = ""
 	Served      Reception = "served"
-	Erring      Reception = "erring"  // an error of its own
-	Unready     Reception = "unready" // what programs answer while they start: 502 to 504, or a closed connection
+	Erring      Reception = "erring"  // a server error from the application itself
+	Unready     Reception = "unready" // typical of a program that is still starting: 502 to 504, or a closed connection
 	Silent      Reception = "silent"
 	Unreachable Reception = "unreachable"
 )
 
-// Answer is the result of a visit.
+// Answer is the result of a test request to an instance.
 type Answer struct {
 	Reception Reception `json:"reception,omitempty"`
-	Text      string    `json:"text,omitempty"`  // the status, or what went wrong
-	Ports     *Ports    `json:"ports,omitempty"` // if the visit asked for them
+	Text      string    `json:"text,omitempty"`  // the HTTP status, or the error
+	Ports     *Ports    `json:"ports,omitempty"` // the container's ports, if the caller asked for them
 }
 
-// Statuses by which HTTP servers refuse a request that is odd. Scanners cause them on sound sites.
+// HTTP servers use these statuses to refuse unusual requests. Scanners trigger them on healthy sites, so they do not count as server errors.
 const (
 	statusNotImplemented      = 501
 	statusVersionNotSupported = 505
@@ -84,7 +84,7 @@ func IsServerError(status int) bool {
 	return status >= 500 && status != statusNotImplemented && status != statusVersionNotSupported
 }
 
-// ReceptionOf returns what a status means.
+// ReceptionOf classifies an HTTP status.
 func ReceptionOf(status int) Reception {
 	switch {
 	case !IsServerError(status):
@@ -95,25 +95,26 @@ func ReceptionOf(status int) Reception {
 	return Erring
 }
 
-// Verdict says what follows if a new instance keeps giving an answer for the time Patience.
+// Verdict says what happens if a new instance keeps giving the same answer for the duration Patience: it fails, or causes a warning.
 type Verdict struct {
 	Patience time.Duration
 	Fails    bool
-	Why      string // without Fails a warning; "" = all is well
+	Why      string // the reason for the failure or warning; empty if all is well
 }
 
 const (
-	// errorPatience lets a dependency finish its own start. Visitors may be waiting meanwhile.
-	errorPatience = 10 * time.Second
-	// WarningPatience is all that a warning may delay a deployment.
+	// serverErrorTimeout is how long a new instance may return errors, so that a dependency can finish starting. It is short because clients may be
+	// waiting.
+	serverErrorTimeout = 10 * time.Second
+	// WarningPatience is the longest that a check which can only warn may delay a deployment.
 	WarningPatience = 2 * time.Second
 )
 
-// JudgeVisit compares the answer of a new instance with that of its predecessor.
+// JudgeVisit compares a new instance's answer to a test request with the previous version's answer.
 func JudgeVisit(r state.Instance, v state.Visit, answer, before Answer) Verdict {
 	deaf := answer.Reception == Unreachable
 	worse := before.Reception == Served || deaf && before.Reception != Unreachable && (before.Reception != NotAsked || GetsRequest(r, v))
-	if answer.Reception == Served || answer.Reception == NotAsked || answer.Reception == Silent && !worse { // a first page may be slow
+	if answer.Reception == Served || answer.Reception == NotAsked || answer.Reception == Silent && !worse { // a timeout is tolerated unless the previous version answered: a first page may be slow
 		return Verdict{}
 	}
 	why := fmt.Sprintf("the new version answers GET %s%s with %s", v.Host, v.Path, answer.Text)
@@ -125,7 +126,7 @@ func JudgeVisit(r state.Instance, v state.Visit, answer, before Answer) Verdict 
 	}
 	verdict := Verdict{Patience: plan.StartWithin(r.InstanceSpec), Fails: true, Why: why}
 	if answer.Reception == Erring {
-		verdict.Patience = min(verdict.Patience, errorPatience)
+		verdict.Patience = min(verdict.Patience, serverErrorTimeout)
 	}
 	if !deaf {
 		verdict.Why += ", but the previous version answered with " + before.Text
@@ -133,10 +134,10 @@ func JudgeVisit(r state.Instance, v state.Visit, answer, before Answer) Verdict 
 	return verdict
 }
 
-// justBefore is how far back the requests count that show the predecessor as it was last. A migration may have broken it.
-const justBefore = 10 * time.Second
+// lastPeriodBeforeUpdate is the period whose requests show the previous version's final error rate, which a migration may have raised.
+const lastPeriodBeforeUpdate = 10 * time.Second
 
-// AgesBefore returns the ages that divide the requests to a service: those since a deployment began, and then RequestAges before it.
+// AgesBefore returns the age limits that divide a service's requests into the period since a deployment began, and the RequestAges periods before it.
 func AgesBefore(began, now time.Time) []time.Duration {
 	ages := append([]time.Duration{0}, RequestAges()...)
 	for i := range ages {
@@ -145,43 +146,43 @@ func AgesBefore(began, now time.Time) []time.Duration {
 	return ages
 }
 
-// AnswerByRequests stands in for a predecessor that cannot be asked. It has served if none of its last requests, by AgesBefore, has
-// failed. One that sleeps is often absent, and its first page may always have been an error.
+// AnswerByRequests infers the previous version's Answer from its request counts (by AgesBefore) if it cannot be asked. It counts as Served if none of
+// its last requests failed. On-demand services are excluded, because their first page after waking may always have failed.
 func AnswerByRequests(r state.Instance, periods []Tally) Answer {
 	var last Tally
 	for _, t := range periods[1:] {
-		if last = last.Plus(t); last.Requests >= minFailures {
+		if last = last.Plus(t); last.Requests >= minFailedRequests {
 			break
 		}
 	}
-	if r.OnDemand != nil || last.Requests < minFailures || last.Failed+last.Unanswered > 0 {
+	if r.OnDemand != nil || last.Requests < minFailedRequests || last.Failed+last.Unanswered > 0 {
 		return Answer{}
 	}
 	return Answer{Reception: Served, Text: fmt.Sprintf("no error in its last %d requests", last.Requests)}
 }
 
-// TrialAges returns the ages that divide the requests to a service: those that the instance on trial has had, those just before,
-// and earlier ones. well is since when it is active.
+// TrialAges returns the age limits that divide a service's requests into three periods: since the new instance got traffic, just before that, and
+// earlier. well is when the instance became active.
 func TrialAges(s *state.State, r state.Instance, well, now time.Time) []time.Duration {
 	age := now.Sub(well)
 	if old, found := Predecessor(s, r); found && old.Node == r.Node {
 		age = now.Sub(reconcile.CallersAfter(r, well))
 	}
-	return []time.Duration{age, age + justBefore, age + TallySpan}
+	return []time.Duration{age, age + lastPeriodBeforeUpdate, age + TallySpan}
 }
 
-// JudgeRequests returns why an instance fails its trial, or "". own has the requests that its node got, and all those of the
-// whole service; both by TrialAges.
+// JudgeRequests returns why a new instance fails its observation period because of its error rate, or "". own counts the requests sent to its node,
+// and all those of the whole service, both by TrialAges.
 func JudgeRequests(own, all []Tally) string {
 	during, last, before := own[0], all[1], all[1].Plus(all[2])
-	if !during.MayBeFailing() || before.Requests < minFailures || !during.exceeds(max(before.unservedShare(), last.unservedShare())) {
+	if !during.MayBeFailing() || before.Requests < minFailedRequests || !during.exceedsErrorRate(max(before.unservedShare(), last.unservedShare())) {
 		return ""
 	}
 	return fmt.Sprintf("%d of the new version's %d requests have failed, compared with %d of %d requests before the update", during.Failed, during.Requests, before.Failed, before.Requests)
 }
 
-// unservedShare also counts those whom an overloaded predecessor has left without an answer.
+// unservedShare returns the fraction of requests that failed, including those that an overloaded server left unanswered.
 func (t Tally) unservedShare() float64 {
-	unanswered := t.delayed() - t.Slow - t.Refused
+	unanswered := t.delayedRequests() - t.Slow - t.Refused
 	return float64(t.Failed+unanswered) / float64(max(1, t.Requests+unanswered))
 }

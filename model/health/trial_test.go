@@ -89,7 +89,7 @@ func TestJudgeVisit(t *testing.T) {
 		want        Verdict
 	}{
 		{"a fix", plain, Served, Erring, passes},
-		{"a broken release", plain, Erring, Served, Verdict{Patience: errorPatience, Fails: true}},
+		{"a broken release", plain, Erring, Served, Verdict{Patience: serverErrorTimeout, Fails: true}},
 		{"one that warms up", plain, Unready, Served, Verdict{Patience: deadline, Fails: true}},
 		{"one that hangs", plain, Silent, Served, Verdict{Patience: deadline, Fails: true}},
 		{"a slow first page", plain, Silent, NotAsked, passes},

@@ -8,10 +8,10 @@ import (
 	"github.com/isonomia-mesh/isonomia/model/state"
 )
 
-// UsualFirewall serves as the example where a node's own is unknown.
+// UsualFirewall is the firewall program used in example commands if a node's own is unknown.
 const UsualFirewall = "ufw"
 
-// OpenPortCommand returns what opens a port such as 443/tcp in the firewall with that program; "" if that is unknown.
+// OpenPortCommand returns the shell command that opens a port, such as 443/tcp, with the named firewall program. It returns "" for unknown programs.
 func OpenPortCommand(firewall, port string) string {
 	switch firewall {
 	case "ufw":
@@ -22,7 +22,7 @@ func OpenPortCommand(firewall, port string) string {
 	return ""
 }
 
-func (e *examination) checkVisits(system string, in state.Ingress) {
+func (e *checker) checkProbeResults(system string, in state.Ingress) {
 	for _, host := range in.Hosts {
 		if found := e.seen.Visits.Loops[host]; found.Lasts {
 			e.add(Problem{Code: RedirectLoop, System: system, Subject: host, Since: found.Since, Hint: "isonomia ingress", Message: host + " " + serving.LoopAdvice})
@@ -30,17 +30,17 @@ func (e *examination) checkVisits(system string, in state.Ingress) {
 		for ip, door := range serving.DoorsOf(e.s, system, in, host) {
 			isWanted := in.KeepsRecords() && len(in.Floating) == 0 || e.s.Arrivals.At(host).Nodes[ip] != ""
 			if isWanted {
-				e.checkDoor(system, host, door)
+				e.checkPublicPort(system, host, door)
 			}
 		}
 	}
 }
 
-// checkDoor names a door once for each system.
-func (e *examination) checkDoor(system, host string, door serving.Door) {
+// checkPublicPort reports a node's public port that other nodes cannot connect to, at most once for each system.
+func (e *checker) checkPublicPort(system, host string, door serving.Door) {
 	subject, node := door.Address.String(), e.s.NodeName(door.Node)
 	found := e.seen.Visits.Doors[subject]
-	if !found.Lasts || slices.ContainsFunc(e.found, func(p Problem) bool { return p.Code == PortClosed && p.System == system && p.Subject == subject }) {
+	if !found.Lasts || slices.ContainsFunc(e.problems, func(p Problem) bool { return p.Code == PortClosed && p.System == system && p.Subject == subject }) {
 		return
 	}
 	message := fmt.Sprintf("other nodes cannot connect to %s at %s, so clients of %s may be blocked too; open port %d in the firewall of your hosting provider and in the firewall of %s",

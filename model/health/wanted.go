@@ -11,33 +11,33 @@ import (
 	"github.com/isonomia-mesh/isonomia/model/types"
 )
 
-// Wanted is what a system's model asks for. State cannot tell: a repair leaves out the instances that fit nowhere.
-// The zero value asks for just the instances that State has.
+// Wanted holds the instances that a system's model asks for. State does not have them all, because a repair omits instances that fit on no node. The
+// zero value asks for exactly the instances in State.
 type Wanted struct {
-	instances map[string]int      // by service
-	needs     map[string][]string // by service: the services whose addresses it needs
-	unplaced  map[string]string   // see plan.Unplaced; nil if each service has an instance
+	instances map[string]int      // number of instances, by service
+	needs     map[string][]string // for each service, the services whose addresses it needs
+	unplaced  map[string]string   // why services fit on no node (plan.Unplaced); nil if all are placed
 	equipment []plan.Equipment
 }
 
-// DependsOnNodes reports whether w says why services have no node. That may change within a generation.
+// DependsOnNodes reports whether w includes reasons why services fit on no node. Those reasons can change without a new generation.
 func (w Wanted) DependsOnNodes() bool { return w.unplaced != nil }
 
-// WantedBy returns what the newest intent of a system asks for. It parses the model. The result holds for as long as
-// the system's generation does, unless it DependsOnNodes.
+// WantedBy parses the model of a system's newest deployment, and returns what it asks for. The result can be cached until the system's generation
+// changes, unless DependsOnNodes is true.
 func WantedBy(parse config.Parser, s *state.State, system string) Wanted {
 	sys := s.Systems.At(system)
 	in, _ := s.Intent(system, sys.Intent)
 	m, diags := plan.StoredModel(parse, s, in)
 	if diags.HasErrors() {
-		return Wanted{} // then no repair can have changed the instances
+		return Wanted{} // a repair needs the model too, so State still has all instances
 	}
 	w := Wanted{instances: map[string]int{}, needs: map[string][]string{}, equipment: plan.EquipmentForFailover(m, in.Excluded)}
 	if g, _ := s.Generation(system, sys.Generation); g.Kind == state.KindDeploy {
-		return w // a deploy is refused unless everything fits
+		return w // a deployment is refused unless all instances fit, so State has them all
 	}
 	for _, service := range m.Services {
-		onlyUsed := service.Type == types.Package && !service.All && service.Instances == 0 // it goes where its users are
+		onlyUsed := service.Type == types.Package && !service.All && service.Instances == 0 // such a package is placed wherever it is used
 		if onlyUsed || service.Type == types.Job || slices.Contains(in.Excluded, service.Name) {
 			continue
 		}

@@ -8,8 +8,8 @@ import (
 	"github.com/isonomia-mesh/isonomia/model/state"
 )
 
-// KeepsOpen reports whether a carried database stays open when instance r stops, other than for a dump or a restore. It does if
-// only its server or its node makes it stop.
+// KeepsOpen reports whether a database inside a managed server (its carrier) stays open to clients when its instance r stops, other than for a dump
+// or restore. It does if r stops only because its server or node does.
 func KeepsOpen(s *state.State, r state.InstanceSpec) bool {
 	self, exists := s.Instances.Get(r.Key)
 	if !exists || !s.CarrierIsWith(r) || !self.Obsolete && self.Halted == "" {
@@ -20,7 +20,8 @@ func KeepsOpen(s *state.State, r state.InstanceSpec) bool {
 	})
 }
 
-// GarbageCopy is plan.Garbage for the copy of a state that r describes. A node has two after a move into or out of a carrier.
+// GarbageCopy is like plan.Garbage, but for the one copy of a service's data that r describes. A node can have two copies after the data has moved
+// into or out of a database server or mirror.
 func GarbageCopy(s *state.State, r state.InstanceSpec) (why string, last bool) {
 	held, known := s.Custody.Get(r.CustodyKey())
 	needs := func(o state.Instance) bool {
@@ -33,15 +34,15 @@ func GarbageCopy(s *state.State, r state.InstanceSpec) (why string, last bool) {
 	switch {
 	case s.IsLost(r.CustodyKey()) && (r.Carrier == "" || r.OnMirror() && s.CarrierIsWith(r)):
 		return "an old copy of data that was lost with node " + s.NodeName(held.LostWith), false
-	case held.Node == r.Node && slices.ContainsFunc(s.Carried(r.CustodyKey()), isDeployed): // a database has yet to leave this server
+	case held.Node == r.Node && slices.ContainsFunc(s.Carried(r.CustodyKey()), isDeployed): // a deployed database is still stored in this server
 		return "", false
 	case r.Carrier != "" && !s.CarrierIsWith(r), slices.ContainsFunc(s.ServiceInstances(r.System, r.Service), needs):
 		return "", false
 	case !known || held.Carrier == r.Carrier:
 		return plan.Garbage(s, r.Node, r.System, r.Service, r.Container)
-	case held.Node == "": // the move may yet fail
+	case held.Node == "": // the data is in transit, and the move may still fail
 		return "", false
-	case (r.OnMirror() || state.IsMirror(held.Carrier)) && isDeploying(s, r.System): // the new copy may not serve yet
+	case (r.OnMirror() || state.IsMirror(held.Carrier)) && isDeploying(s, r.System): // keep it until the deployment shows that the new copy works
 		return "", false
 	case r.OnMirror():
 		return "the service's data has been moved off the mirror, so this copy is outdated", false

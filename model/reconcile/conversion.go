@@ -6,9 +6,9 @@ import (
 	"github.com/isonomia-mesh/isonomia/model/state"
 )
 
-// lostItsConversion rolls a deployment back if data that it converts have lost their node. Their replicas and snapshots are
-// those of the former service, which can then fail over as usual. Nothing has been written under the new name.
-func (d *decision) lostItsConversion(sys state.System, in state.Intent) bool {
+// rollBackIfConversionSourceLost rolls a deployment back if it copies data to a renamed or converted service, and the source's node has failed. The
+// former service still has its replicas and snapshots, so it can then fail over as usual. Nothing has been written under the new name yet.
+func (d *decision) rollBackIfConversionSourceLost(sys state.System, in state.Intent) bool {
 	if in.Outcome.Final() {
 		return false
 	}
@@ -32,7 +32,7 @@ func (d *decision) lostItsConversion(sys state.System, in state.Intent) bool {
 	return false
 }
 
-// needsFailover reports whether a component's data cannot be read until its own service has started on another copy.
+// needsFailover reports whether a component's data is unreadable until its service has failed over to another copy.
 func needsFailover(s *state.State, component string) bool {
 	node, all := s.Custody.At(component).Node, s.Replication.At(component)
 	return !s.IsMember(node) || s.Nodes.At(node).Down || all.Promoting || all.Behind

@@ -8,14 +8,14 @@ import (
 	"github.com/isonomia-mesh/isonomia/model/state"
 )
 
-// Copies are the answers of nodes, by id. A node that has not answered has no entry.
+// Copies has each node's report about its copy of a replicated server, by node id. A node that has not answered has no entry.
 type Copies map[string]state.ServerCopy
 
-// BestCopies is the one procedure that chooses a primary. It returns the nodes that are up and could have the next one, the best first.
-// What the log knows to have every acknowledged commit goes before all else. Then comes health, then the timeline, then the end of the WAL.
-// Other data count only if their node has answered, and they are of the present lineage.
+// BestCopies is the only place that chooses a new primary. It returns the live nodes that could become primary, the best first. Replicas that State
+// records as having every acknowledged commit come first; ties are broken by health, timeline and the end of the WAL. Any other copy counts only if
+// its node has answered, and the copy is of the server's current lineage.
 func BestCopies(s *state.State, component string, copies Copies) (nodes []string) {
-	all, lineage := s.Replication.At(component), presentLineage(s, component)
+	all, lineage := s.Replication.At(component), currentLineage(s, component)
 	for _, id := range slices.Concat(all.Nodes(), state.SortedKeys(copies)) {
 		replica, named := all.Replica(id)
 		c, answered := copies[id]
@@ -29,10 +29,10 @@ func BestCopies(s *state.State, component string, copies Copies) (nodes []string
 		n := s.Nodes.At(id)
 		replica, _ := all.Replica(id)
 		_, answered := copies[id]
-		if !replica.HasAll() { // a node in trouble can hand the server on, but lost commits stay lost
-			return []int{1, oneIf(!answered)}
+		if !replica.HasAll() { // ignore its health: a primary can be moved later, but lost commits stay lost
+			return []int{1, boolToInt(!answered)}
 		}
-		return []int{0, oneIf(slices.Contains(all.Suspects, id)), oneIf(replica.Problem != "" || !n.Takes() || n.TakesNothingNew() != ""), oneIf(!answered)}
+		return []int{0, boolToInt(slices.Contains(all.Suspects, id)), boolToInt(replica.Problem != "" || !n.Takes() || n.TakesNothingNew() != ""), boolToInt(!answered)}
 	}
 	slices.SortStableFunc(nodes, func(a, b string) int {
 		return cmp.Or(slices.Compare(flaws(a), flaws(b)), copies[b].Compare(copies[a]))
@@ -40,29 +40,29 @@ func BestCopies(s *state.State, component string, copies Copies) (nodes []string
 	return nodes
 }
 
-func oneIf(holds bool) int {
+func boolToInt(holds bool) int {
 	if holds {
 		return 1
 	}
 	return 0
 }
 
-// presentLineage returns that of a server's newest chain; "" if it has none.
-func presentLineage(s *state.State, component string) string {
+// currentLineage returns the lineage (the identity of the database cluster) of a server's newest WAL chain, or "" if it has no chain.
+func currentLineage(s *state.State, component string) string {
 	chain, _ := s.NewestSnapshot(component, state.Snapshot.IsChain)
 	return chain.Archive.Lineage
 }
 
-// promotionTurn is how long a replica leaves the promotion to each one that is better.
-const promotionTurn = 3 * time.Second
+// promotionDelayPerRank is how long a replica waits for each better replica to promote itself first.
+const promotionDelayPerRank = 3 * time.Second
 
-// Promotion is PromotionAmong for a node that knows nothing of the other copies.
+// Promotion is PromotionAmong for a node that has not asked the other nodes about their copies.
 func Promotion(s *state.State, component, self string) (cmd state.Promote, delay time.Duration, due bool) {
 	return PromotionAmong(s, component, self, nil)
 }
 
-// PromotionAmong returns the command with which a node takes the place of a fenced or deposed primary. The node proposes it once due
-// has been true for the given delay, and only if it has the data.
+// PromotionAmong returns the command with which this node replaces a fenced or deposed primary. The node must propose it only after due has been true
+// for the returned delay, and only if it has the data.
 func PromotionAmong(s *state.State, component, self string, copies Copies) (cmd state.Promote, delay time.Duration, due bool) {
 	all := s.Replication.At(component)
 	replica, _ := all.Replica(self)
@@ -75,24 +75,24 @@ func PromotionAmong(s *state.State, component, self string, copies Copies) (cmd 
 		return cmd, 0, false
 	}
 	best := BestCopies(s, component, copies)
-	return cmd, time.Duration(slices.Index(append(best, self), self)) * promotionTurn, true
+	return cmd, time.Duration(slices.Index(append(best, self), self)) * promotionDelayPerRank, true
 }
 
-// Opening is what a primary does that has compared its data with its replicas' before a start.
+// Opening is what a primary does before it starts, after comparing its data with that of its replicas.
 type Opening int
 
-// Openings.
+// The values of Opening.
 const (
 	Open          Opening = iota
-	OpenLater             // no replica that would know of lost WAL has answered
-	OpenUnchecked         // on a new timeline, so that a replica which has more never takes other WAL for its own
-	StandBack             // a replica has more
+	OpenLater             // wait: no in-sync replica has answered, so WAL may have been lost unnoticed
+	OpenUnchecked         // start on a new timeline, so that a replica which is ahead cannot mistake the new WAL for its own
+	StandBack             // do not start: a replica has newer data
 )
 
-// ComparePatience is how long a server that is not strict waits for a replica after a crash.
+// ComparePatience is how long a crashed primary waits for a replica to compare its data with, unless the server is strict.
 const ComparePatience = 10 * time.Second
 
-// DecideOpening compares a stopped primary's data with those of its replicas. A disk may forget what it has confirmed.
+// DecideOpening compares a stopped primary's data with that of its replicas, because a disk may lose writes that it has acknowledged.
 func DecideOpening(s *state.State, component string, own state.ServerCopy, copies Copies, waited time.Duration) (_ Opening, ahead string) {
 	best, checked, awaited := own, false, false
 	for _, replica := range s.Replication.At(component).Replicas {
@@ -114,10 +114,10 @@ func DecideOpening(s *state.State, component string, own state.ServerCopy, copie
 	return OpenUnchecked, ""
 }
 
-// HadMore is the Why of the stray snapshot of a replica that was ahead of a primary which opened unchecked.
+// HadMore is the Why of the stray snapshot that saves a replica which was ahead of its primary after OpenUnchecked.
 const HadMore = "a replica had commits that its primary had lost"
 
-// HasLostCommits reports whether a snapshot is such a stray. Those from before Version 17 tell it only by their text.
+// HasLostCommits reports whether a snapshot saved a replica that was ahead of its primary. Before State version 17, only the text of Why shows that.
 func HasLostCommits(snap state.Snapshot) bool {
 	return snap.Kind().IsStray() && (snap.Worth == state.WorthLostCommits || snap.Why == HadMore)
 }

@@ -117,21 +117,21 @@ func Decide(s *state.State, v View, m Memory, now time.Time) (cmds []state.Comma
 	}
 	if cmds := d.liveness(); len(cmds) > 0 {
 		m.Flaps = d.next.Flaps
-		return append(d.homecomings(cmds), cmds...), m, time.Time{} // all else waits until these commands are applied
+		return append(d.proposeForReturningNodes(cmds), cmds...), m, time.Time{} // all else waits until these commands are applied
 	}
 	if s.Cluster.ID != "" && UpgradeDue(s) {
 		return []state.Command{state.Upgrade{Version: state.StateVersion}}, d.next, time.Time{}
 	}
 	d.takeOvers()
-	d.fallBacks()
-	d.deposals()
+	d.proposeFallBacks()
+	d.updateDeposals()
 	if len(d.cmds) > 0 {
 		return d.cmds, d.next, time.Time{}
 	}
 	for name, sys := range s.Systems.All() {
 		before := len(d.cmds)
 		if d.system(name); len(d.cmds) == before { // else the replicas would be chosen for a generation that ends
-			d.replicaNodes(sys)
+			d.proposeReplicaNodes(sys)
 		}
 	}
 	return d.cmds, d.next, d.wake
@@ -265,7 +265,7 @@ func (d *decision) takeOvers() {
 		if why != "" {
 			continue
 		}
-		if !d.fencedFor(d.s.Nodes.At(cmd.Node), wait) || state.BindingTerm(d.s, state.LeaseKey(cmd.System, cmd.Service), cmd.Node) > 0 {
+		if !d.hasBeenFencedFor(d.s.Nodes.At(cmd.Node), wait) || state.BindingTerm(d.s, state.LeaseKey(cmd.System, cmd.Service), cmd.Node) > 0 {
 			continue
 		}
 		snap := d.s.Snapshots.At(state.SnapshotKey(cmd.System, cmd.Service, cmd.Container, cmd.Snapshot))
@@ -318,11 +318,11 @@ func (d *decision) system(name string) {
 	case in.Outcome == state.Settled && slices.ContainsFunc(failed, isFailedService): // as after its node was down for a moment
 		d.failure(sys, in, failed)
 	case d.unprepared(sys, in):
-	case d.stranded(sys, in):
-	case d.lostItsConversion(sys, in):
-	case d.lostItsSource(sys, in):
+	case d.rollBackIfStuckInCarrier(sys, in):
+	case d.rollBackIfConversionSourceLost(sys, in):
+	case d.rollBackIfRestoreSourceLost(sys, in):
 	case d.adapt(sys, in):
-	case d.awaitsOrphanedJob(sys, in):
+	case d.rollBackIfJobOrphaned(sys, in):
 	case !in.Outcome.Final() && state.CanSettle(d.s, name) == "":
 		d.cmds = append(d.cmds, state.Finish{System: name, Intent: in.Number, Generation: sys.Generation, Outcome: state.Settled})
 	}
@@ -469,7 +469,7 @@ func (d *decision) justComposed(sys state.System) bool {
 // adapt composes the newest intent again if the nodes or the orphaned jobs have changed since it was last composed. Instances
 // move from down or removed nodes to the others. It reports whether it proposed a change.
 func (d *decision) adapt(sys state.System, in state.Intent) bool {
-	justDown := d.justDown()
+	justDown := d.recentlyDownNodes()
 	print := d.nodesPrint(sys) + strings.Join(slices.Concat(justDown, d.orphanedJobs(sys, in), plan.CannotLeave(d.s, state.MirrorKey(sys.Name))), " ")
 	if d.old.Composed[sys.Name] == print {
 		return false

@@ -12,16 +12,16 @@ import (
 	"github.com/isonomia-mesh/isonomia/model/types"
 )
 
-// fallBacks proposes the way on for take-overs that have not succeeded yet. It prefers what loses the least: the old node's
-// data, then the same copy on a second node, then an older copy.
-func (d *decision) fallBacks() {
+// proposeFallBacks proposes the next attempt for each take-over that has not succeeded yet. It prefers what loses the least data: the old node's own
+// files, then the same snapshot on another node, then an older snapshot.
+func (d *decision) proposeFallBacks() {
 	for key := range d.s.Transit.All() {
 		c := d.s.Custody.At(key)
 		if !c.TakingOver() {
 			continue
 		}
 		cmd := state.FallBack{Component: key, Timeline: c.Timeline, At: d.now}
-		if state.CanFallBack(d.s, cmd) == "" && d.handsBack(key, c.Attempt) {
+		if state.CanFallBack(d.s, cmd) == "" && d.shouldReturnToOldNode(key, c.Attempt) {
 			d.cmds = append(d.cmds, cmd)
 		} else if next, ok := d.nextAttempt(cmd, c); ok && state.CanFallBack(d.s, next) == "" {
 			d.cmds = append(d.cmds, next)
@@ -29,10 +29,10 @@ func (d *decision) fallBacks() {
 	}
 }
 
-// handsBack reports whether the old node, which is back, should have the state again. A person's decision stands while it can succeed.
-// So does a take-over that another volume has completed: otherwise a program would get data of two different times.
-func (d *decision) handsBack(key string, a state.Attempt) bool {
-	if !a.Manual && !d.otherVolumeHasLeft(key, a.From) || a.Failed {
+// shouldReturnToOldNode reports whether a take-over is cancelled because the old node is up again. A manual take-over continues while it can succeed.
+// So does one that a related volume has completed, or a program would get data from two different times.
+func (d *decision) shouldReturnToOldNode(key string, a state.Attempt) bool {
+	if !a.Manual && !d.hasRelatedVolumeMoved(key, a.From) || a.Failed {
 		return true
 	}
 	system, service, _ := state.SplitCustodyKey(key)
@@ -42,8 +42,8 @@ func (d *decision) handsBack(key string, a state.Attempt) bool {
 	})
 }
 
-// otherVolumeHasLeft reports whether a volume that is taken over together with a component is in use on another node than from.
-func (d *decision) otherVolumeHasLeft(component, from string) bool {
+// hasRelatedVolumeMoved reports whether a volume that is taken over together with the component is already in use on a node other than from.
+func (d *decision) hasRelatedVolumeMoved(component, from string) bool {
 	system, service, _ := state.SplitCustodyKey(component)
 	isOfThisDeath := func(loss state.Loss) bool {
 		return loss.Node == from && loss.Base != "" && loss.At.Sub(d.s.Custody.At(component).Attempt.At).Abs() < time.Minute
@@ -62,13 +62,13 @@ func (d *decision) otherVolumeHasLeft(component, from string) bool {
 	})
 }
 
-// nextAttempt fills in what cmd should try; ok is false if the present attempt goes on.
+// nextAttempt fills cmd with the node or snapshot that a failing take-over should try next. ok is false if the current attempt should continue.
 func (d *decision) nextAttempt(cmd state.FallBack, c state.Custody) (_ state.FallBack, ok bool) {
 	a := c.Attempt
 	if a.Final {
 		return cmd, false
 	}
-	if failed := cmp.Or(a.RejectedBy, d.failedOn(cmd.Component)); failed != "" && a.To == "" { // it may only lack a server, an extension or a locale
+	if failed := cmp.Or(a.RejectedBy, d.nodeOfFailedInstance(cmd.Component)); failed != "" && a.To == "" { // try another node first: this one may only lack a server, an extension or a locale
 		without := plan.WithNodes(d.s, func(n state.Node) state.Node { n.Draining = true; return n }, failed)
 		if cmd.To = d.placeOf(without, cmd.Component); cmd.To != "" {
 			cmd.Snapshot, cmd.Why = a.Snapshot, fmt.Sprintf("node %s retries the take-over that failed on %s", d.s.NodeName(cmd.To), d.s.NodeName(failed))
@@ -78,7 +78,7 @@ func (d *decision) nextAttempt(cmd state.FallBack, c state.Custody) (_ state.Fal
 	switch {
 	case a.RejectedBy != "":
 		cmd.Why = fmt.Sprintf("snapshot %d cannot be loaded on %s", a.Snapshot, d.s.NodeName(a.RejectedBy))
-	case d.copyIsGone(cmd.Component, c.Snapshot):
+	case d.isSnapshotGone(cmd.Component, c.Snapshot):
 		cmd.Why = fmt.Sprintf("no node that is up has snapshot %d", a.Snapshot)
 	default:
 		return cmd, false
@@ -87,13 +87,13 @@ func (d *decision) nextAttempt(cmd state.FallBack, c state.Custody) (_ state.Fal
 		cmd.Snapshot = older.Generation
 		return cmd, true
 	}
-	// If no copy loads, the nodes are likely at fault. Once they are mended, the newest copy must be the one that loads.
+	// If no snapshot loads, the nodes are probably at fault. Go back to the first one, so that the newest data is loaded once they are repaired.
 	cmd.Snapshot, cmd.Final, cmd.Why = a.First, true, cmd.Why+", and no older snapshot may be used"
 	return cmd, a.RejectedBy != "" && a.Snapshot != a.First
 }
 
-// failedOn returns the node on which a component's instance has failed; "" = none.
-func (d *decision) failedOn(key string) string {
+// nodeOfFailedInstance returns the node on which a component's instance has failed, or "".
+func (d *decision) nodeOfFailedInstance(key string) string {
 	system, service, _ := state.SplitCustodyKey(key)
 	for _, r := range d.s.ServiceInstances(system, service) {
 		if !r.Obsolete && r.Phase == state.Failed {
@@ -103,38 +103,38 @@ func (d *decision) failedOn(key string) string {
 	return ""
 }
 
-// copyIsGone reports whether each holder of a snapshot has lost it, or has been dead for as long as the policy waits for a node.
-func (d *decision) copyIsGone(key, id string) bool {
+// isSnapshotGone reports whether every node that had a snapshot has lost it, or has been down for longer than the failover policy waits.
+func (d *decision) isSnapshotGone(key, id string) bool {
 	system, service, _ := state.SplitCustodyKey(key)
 	if slices.ContainsFunc(d.s.ServiceInstances(system, service), func(r state.Instance) bool { return r.Phase == state.Restored && r.Snapshot == id }) {
 		return false
 	}
 	patience, gone := plan.HolderPatience(d.s.Policy(system, service)), true
 	for _, snap := range d.s.ComponentSnapshots(key) {
-		if snap.ID == id && snap.Remote != "" && !d.givesUpOnRemote(snap) {
+		if snap.ID == id && snap.Remote != "" && !d.shouldGiveUpOnRemote(snap) {
 			return false
 		}
 		for _, holder := range snap.Holders {
 			n, member := d.s.Nodes.Get(holder)
-			awaited := n.Down && holder == d.s.Custody.At(key).Attempt.From // before the take-over
+			awaited := n.Down && holder == d.s.Custody.At(key).Attempt.From // the take-over has already waited for this node
 			if snap.ID == id && member && !awaited {
-				gone = n.Fenced && d.fencedFor(n, patience) && gone // asked of each, so that their waits run together
+				gone = n.Fenced && d.hasBeenFencedFor(n, patience) && gone // call hasBeenFencedFor for every holder, so that their timers run in parallel
 			}
 		}
 	}
 	return gone
 }
 
-// givesUpOnRemote reports whether a take-over has failed to read a snapshot from its remote, and a node has the next older copy.
-func (d *decision) givesUpOnRemote(snap state.Snapshot) bool {
+// shouldGiveUpOnRemote reports whether a take-over has failed to read a snapshot from its backup remote, and a node has the next older snapshot.
+func (d *decision) shouldGiveUpOnRemote(snap state.Snapshot) bool {
 	older, _ := plan.OlderCopy(d.s, snap.CustodyKey())
 	return len(older.Holders) > 0 && slices.ContainsFunc(d.s.ServiceInstances(snap.System, snap.Service), func(r state.Instance) bool {
-		return !r.Obsolete && r.Phase == state.Failed && failedOnRemote(d.s, r, snap.Remote)
+		return !r.Obsolete && r.Phase == state.Failed && hasFailedToReadRemote(d.s, r, snap.Remote)
 	})
 }
 
-func failedOnRemote(s *state.State, r state.Instance, remote string) bool {
-	if s.Version < state.CopiesVersion { // such reports have only their text
+func hasFailedToReadRemote(s *state.State, r state.Instance, remote string) bool {
+	if s.Version < state.CopiesVersion { // before that version, only the text of the report names the remote
 		return strings.Contains(r.Reason, plan.RemoteLabel(remote)+":")
 	}
 	return s.Custody.At(r.CustodyKey()).Attempt.RemoteFailed

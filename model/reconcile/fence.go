@@ -7,17 +7,16 @@ import (
 	"github.com/isonomia-mesh/isonomia/model/state"
 )
 
-// fence declares that the lease of a node that is down is over. No leader grants a lease to a node that is down in its
-// State, so this leader's last grant was requested before it saw the node down. An earlier leader may have applied
-// the entry later than this one, so since Version 6 its last grant counts as made at this leader's election. Before
-// that version each grant waits for a commit.
+// fence returns the command that declares a down node's lease expired, once enough time has passed. No leader grants a lease to a node that is down
+// in its State, so this leader's last grant was requested before it saw the node down. An earlier leader may have applied that entry later, so since
+// Version 6 its last grant counts as made at this leader's election. Before that version, each grant waits for a commit.
 func (d *decision) fence(n state.Node) []state.Command {
 	ago, known := d.v.goneFor(n)
 	if d.s.Version >= 6 {
 		ago = min(ago, d.now.Sub(d.v.Elected))
 	}
 	switch {
-	case !known || n.Fenced && state.AwaitsExpiry(d.s, n.ID): // a removed node is fenced again to drop it
+	case !known || n.Fenced && state.AwaitsExpiry(d.s, n.ID): // otherwise a removed node is fenced a second time, which deletes it from State
 		return nil
 	case ago < FenceAfter:
 		d.wakeAt(d.now.Add(FenceAfter - ago))
@@ -26,16 +25,16 @@ func (d *decision) fence(n state.Node) []state.Command {
 	return []state.Command{state.Fence{ID: n.ID, Epoch: n.Epoch}}
 }
 
-// fencedFor reports whether this leader has seen a node fenced for that long; if not, it sets the wake-up.
-func (d *decision) fencedFor(n state.Node, wait time.Duration) bool {
+// hasBeenFencedFor reports whether this leader has seen the node fenced for at least wait. If not, it schedules a wake-up for that time.
+func (d *decision) hasBeenFencedFor(n state.Node, wait time.Duration) bool {
 	return d.hasLasted(fmt.Sprintf("fenced/%s/%d", n.ID, n.Epoch), wait)
 }
 
-// expireLeases ends the leases whose holders have been fenced for their term.
+// expireLeases ends each service lease whose node has been fenced for the length of the lease's term.
 func (d *decision) expireLeases() {
 	over := map[string]time.Duration{}
 	for _, l := range d.s.Leases.Refs("") {
-		if n := d.s.Nodes.At(l.Holder); n.Fenced && l.Binds() && l.Term != state.Unlimited && d.fencedFor(n, l.Term) {
+		if n := d.s.Nodes.At(l.Holder); n.Fenced && l.Binds() && l.Term != state.Unlimited && d.hasBeenFencedFor(n, l.Term) {
 			over[n.ID] = max(over[n.ID], l.Term)
 		}
 	}

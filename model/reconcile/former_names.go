@@ -7,9 +7,9 @@ import (
 	"github.com/isonomia-mesh/isonomia/model/state"
 )
 
-// This file reads a person's request by all names that the data have had: see state.DataSet.
+// This file resolves a user's request against all names that a service's data has had, for example before a rename. See state.DataSet.
 
-// PresentService returns the service that now has the data which a person calls by a name.
+// PresentService returns the current name of the service whose data the user refers to by a current or former name.
 func PresentService(s *state.State, system, service string) string {
 	set, _ := s.DataSetCalled(system, service)
 	if r, deployed := s.DeployedHolder(set); deployed {
@@ -18,20 +18,20 @@ func PresentService(s *state.State, system, service string) string {
 	return service
 }
 
-// SnapshotInHistory returns the snapshot with a number among all of a shared volume's data; 0 is the newest. Those of the named
-// service go first, because before CopiesVersion each name had numbers of its own.
+// SnapshotInHistory returns the snapshot with the given number, or the newest for 0, under any name that the service's data has had. Snapshots of the
+// named service are preferred, because before CopiesVersion each name had its own numbering.
 func SnapshotInHistory(s *state.State, system, service string, generation uint64) (state.Snapshot, bool) {
 	set, _ := s.DataSetCalled(system, service)
 	if generation == 0 {
-		return newestInHistory(s, set, func(x state.Snapshot) bool { return x.Kind().CanBeNewest() })
+		return newestSnapshotInHistory(s, set, func(x state.Snapshot) bool { return x.Kind().CanBeNewest() })
 	}
-	if named, ok := newestInHistory(s, set, func(x state.Snapshot) bool { return x.Generation == generation && x.Service == service }); ok {
+	if named, ok := newestSnapshotInHistory(s, set, func(x state.Snapshot) bool { return x.Generation == generation && x.Service == service }); ok {
 		return named, true
 	}
-	return newestInHistory(s, set, func(x state.Snapshot) bool { return x.Generation == generation })
+	return newestSnapshotInHistory(s, set, func(x state.Snapshot) bool { return x.Generation == generation })
 }
 
-func newestInHistory(s *state.State, set state.DataSet, such func(state.Snapshot) bool) (state.Snapshot, bool) {
+func newestSnapshotInHistory(s *state.State, set state.DataSet, such func(state.Snapshot) bool) (state.Snapshot, bool) {
 	all := slices.DeleteFunc(s.History(set), func(x state.Snapshot) bool { return !such(x) })
 	if len(all) == 0 {
 		return state.Snapshot{}, false
@@ -39,8 +39,8 @@ func newestInHistory(s *state.State, set state.DataSet, such func(state.Snapshot
 	return slices.MaxFunc(all, plan.CompareInHistory), true
 }
 
-// FormerSource returns the snapshot that a restore means, if it was taken under a former name. It must then be copied to r,
-// which has the data now.
+// FormerSource returns the snapshot that a restore request selects, if it was taken under a former name of the service. The caller must then copy the
+// snapshot to r, the instance that has the data now.
 func FormerSource(s *state.State, req RestoreRequest) (source state.Snapshot, r state.Instance, ok bool) {
 	set, _ := s.DataSetCalled(req.System, req.Service)
 	r, deployed := s.DeployedHolder(set)
@@ -53,17 +53,17 @@ func FormerSource(s *state.State, req RestoreRequest) (source state.Snapshot, r 
 	case req.Generation != 0:
 		source, ok = SnapshotInHistory(s, req.System, req.Service, req.Generation)
 	case withinReach && !req.TakeOver:
-		source, ok = newestInHistory(s, set, func(x state.Snapshot) bool { return x.Kind().RestoredByDefault() })
+		source, ok = newestSnapshotInHistory(s, set, func(x state.Snapshot) bool { return x.Kind().RestoredByDefault() })
 		ok = ok && !source.Bad()
 	case !withinReach && state.Heir(s, r.CustodyKey()).Node == "":
-		source, ok = newestInHistory(s, set, func(x state.Snapshot) bool {
+		source, ok = newestSnapshotInHistory(s, set, func(x state.Snapshot) bool {
 			return x.Kind().RestoredByDefault() && !x.Bad() && state.HeldByOther(s, s.WithBackup(x), "")
 		})
 	}
 	return s.WithBackup(source), r, ok && source.CustodyKey() != r.CustodyKey()
 }
 
-// WithCopy returns a copy of s in which r has a FormerSource under the same number, for the plan of its restore.
+// WithCopy returns a copy of s in which the FormerSource snapshot also exists under r's name, so that its restore can be planned.
 func WithCopy(s *state.State, source state.Snapshot, r state.Instance) *state.State {
 	source.Service, source.Container = r.Service, r.Container
 	then := *s

@@ -5,7 +5,7 @@ import (
 	"github.com/isonomia-mesh/isonomia/model/state"
 )
 
-// orphanedJobs returns the services whose jobs cannot start as they are.
+// orphanedJobs returns the services whose jobs cannot start where they were placed (see plan.IsOrphanedJob).
 func (d *decision) orphanedJobs(sys state.System, in state.Intent) (services []string) {
 	if in.Outcome.Final() {
 		return nil
@@ -23,8 +23,8 @@ func (d *decision) orphanedJobs(sys state.System, in state.Intent) (services []s
 	return services
 }
 
-// awaitsOrphanedJob rolls a deployment back if adapt has found no node for one of its jobs. A manual run is dropped by adapt.
-func (d *decision) awaitsOrphanedJob(sys state.System, in state.Intent) bool {
+// rollBackIfJobOrphaned rolls a deployment back if adapt has found no node for one of its jobs. adapt itself drops a manually started run.
+func (d *decision) rollBackIfJobOrphaned(sys state.System, in state.Intent) bool {
 	orphans := d.orphanedJobs(sys, in)
 	if len(orphans) == 0 || !mayRollBack(sys, in) {
 		return false

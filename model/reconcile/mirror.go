@@ -6,49 +6,50 @@ import (
 	"github.com/isonomia-mesh/isonomia/model/state"
 )
 
-// The rules of replicas say which node has a mirror, and for whom its writes wait. This file says what a node does with its copy.
+// This file decides what a node does with its copy of a mirrored disk. The general rules for replicas decide which nodes have a copy, and which
+// replica the writes wait for.
 
-// Causes of a failure that would not follow the primary to another node.
+// Causes of a primary's failure that are tied to its node, and so would not recur on another node.
 const (
 	MirrorDiskFails state.PrimaryCause = "disk"
 	MirrorYields    state.PrimaryCause = "yields" // see YieldsToReplica
 )
 
-// DiskState says how far a node can rely on its copy of a mirror, by the copy's own word.
+// DiskState says how far a node can rely on its copy of a mirrored disk, judging only by that copy's own status.
 type DiskState int
 
-// Disk states.
+// The values of DiskState, from worst to best.
 const (
 	NoDisk      DiskState = iota
-	DiskDown              // the kernel does not have it, as after a boot
+	DiskDown              // the disk exists but is not attached in the kernel, as after a boot
 	DiskFailed            // a read or a write has failed
-	DiskPartial           // a resynchronisation has begun, and not ended
-	DiskWhole             // it has a file system, which may lack what the primary has written without it
-	DiskCurrent           // it has been up, and without a fault, since it was in sync
+	DiskPartial           // a resynchronisation has begun but not finished
+	DiskWhole             // a consistent file system, which may lack the primary's latest writes
+	DiskCurrent           // attached and free of faults ever since it was in sync
 )
 
-// LinkState says how far two copies are joined. Each includes the ones before.
+// LinkState is the state of the connection between a mirror's two copies. Each value implies the ones before it.
 type LinkState int
 
-// Link states.
+// The values of LinkState.
 const (
 	Unlinked   LinkState = iota
-	LinkSeeks            // it connects by itself when it can
-	LinkUp               // the other side has a disk, which gets each write
-	LinkInSync           // both have the same data
+	LinkSeeks            // not connected, but trying to connect
+	LinkUp               // connected to the other node's disk, which gets every write
+	LinkInSync           // both copies have the same data
 )
 
-// MirrorNotes are what a node keeps beside its copy.
+// MirrorNotes is the metadata that a node stores beside its copy of a mirrored disk.
 type MirrorNotes struct {
-	Lineage string `json:"lineage,omitempty"` // see state.Replication; "" before the disk's first start
-	// Partner is the id of the node with which the copy was last connected. It is "" if DRBD's record of what has changed since
-	// cannot be trusted. The next connection then compares all blocks.
+	Lineage string `json:"lineage,omitempty"` // see state.Replication; empty until the disk has first been started
+	// Partner is the id of the node with which the copy was last connected. It is "" if DRBD's record of the blocks changed since then cannot be
+	// trusted, in which case the next connection compares all blocks.
 	Partner string `json:"partner,omitempty"`
-	// Rule is the newest that the node has obeyed. After a boot its State may be an older one.
+	// Rule is the newest commit rule that the node has applied. It is stored because the node's State may be older after a boot.
 	Rule state.CommitRule `json:"rule"`
-	// Ahead says that this copy has taken writes for a primary that had lost its own disk.
+	// Ahead is true if this replica has stored writes for a primary whose own disk had failed.
 	Ahead bool `json:"ahead,omitempty"`
-	// Differs says that a comparison has found other data in this copy than in the primary's, and that they are not saved yet.
+	// Differs is true if a comparison found that this copy differs from the primary's, and its data has not been saved as snapshots yet.
 	Differs bool `json:"differs,omitempty"`
 }
 
@@ -60,36 +61,36 @@ type MirrorCopy struct {
 	MirrorNotes
 	Disk    DiskState
 	Link    LinkState
-	Primary bool // it takes writes, or holds them
+	Primary bool // the copy is the primary: it accepts writes, or blocks them
 	Mounted bool
 }
 
-// IsSource reports whether the copy may overwrite a replica.
+// IsSource reports whether the copy is a healthy, mounted primary, from which a replica may be overwritten.
 func (c MirrorCopy) IsSource() bool { return c.Primary && c.Mounted && c.Disk == DiskCurrent }
 
-// MirrorStep is the next thing that a node does with its copy.
+// MirrorStep is the next action that a node takes on its copy of a mirrored disk.
 type MirrorStep string
 
-// Steps.
+// The values of MirrorStep.
 const (
 	MirrorRest     MirrorStep = "rest"
-	MirrorLead     MirrorStep = "lead"     // obey WritesAlone, and then propose MirrorMarks
-	MirrorUnlink   MirrorStep = "unlink"   // disconnect from a node that is no replica any more
-	MirrorAbandon  MirrorStep = "abandon"  // end the programs, fail the writes that are held, and go down
+	MirrorLead     MirrorStep = "lead"     // act as primary: apply WritesAlone, and then propose MirrorMarks
+	MirrorUnlink   MirrorStep = "unlink"   // disconnect from a node that is no longer a replica
+	MirrorAbandon  MirrorStep = "abandon"  // stop being primary: kill the programs, fail blocked writes, and detach the disk
 	MirrorPromote  MirrorStep = "promote"  // disconnect, and then propose Promotion
-	MirrorDecline  MirrorStep = "decline"  // say that only a person may promote this copy
-	MirrorWithdraw MirrorStep = "withdraw" // propose Async
-	MirrorFollow   MirrorStep = "follow"   // get the primary's offer, propose Async, and then connect
-	MirrorSave     MirrorStep = "save"     // save the states on it as strays, forget the partner, and then propose ReportCopySaved
+	MirrorDecline  MirrorStep = "decline"  // report that only a user may promote this copy
+	MirrorWithdraw MirrorStep = "withdraw" // report that this replica is out of sync (propose Async)
+	MirrorFollow   MirrorStep = "follow"   // fetch the primary's connection offer, propose Async, and then connect
+	MirrorSave     MirrorStep = "save"     // save its data as stray snapshots, forget the partner, and then propose ReportCopySaved
 	MirrorDown     MirrorStep = "down"
-	MirrorSalvage  MirrorStep = "salvage" // save the states on it as strays, and then delete it
+	MirrorSalvage  MirrorStep = "salvage" // save its data as stray snapshots, and then delete the copy
 	MirrorDelete   MirrorStep = "delete"
 )
 
-// Unconfirmed is the Problem of a replica at MirrorDecline. It stands for a code, so it never changes.
+// Unconfirmed is the Problem that a replica reports in MirrorDecline. The text is stored in State and compared like a code, so it must never change.
 const Unconfirmed = "its copy has been down since the primary last confirmed it, so only a person may promote it"
 
-// NextForMirror returns what a node does with its copy now.
+// NextForMirror returns the action that a node should now take on its copy of a mirrored disk.
 func NextForMirror(s *state.State, component, self string, own MirrorCopy) MirrorStep {
 	all, exists := s.Replication.Get(component)
 	_, named := all.Replica(self)
@@ -110,8 +111,8 @@ func NextForMirror(s *state.State, component, self string, own MirrorCopy) Mirro
 	case isForeign:
 		return MirrorSalvage
 	case named:
-		return nextAsReplica(s, component, self, own)
-	case own.Disk == NoDisk || !isDispensable(s, component):
+		return nextMirrorStepAsReplica(s, component, self, own)
+	case own.Disk == NoDisk || !canDeleteFormerReplica(s, component):
 		return MirrorRest
 	case own.MustBeSaved():
 		return MirrorSalvage
@@ -119,23 +120,23 @@ func NextForMirror(s *state.State, component, self string, own MirrorCopy) Mirro
 	return MirrorDelete
 }
 
-func nextAsReplica(s *state.State, component, self string, own MirrorCopy) MirrorStep {
+func nextMirrorStepAsReplica(s *state.State, component, self string, own MirrorCopy) MirrorStep {
 	all := s.Replication.At(component)
 	me, _ := all.Replica(self)
 	_, _, due := Promotion(s, component, self)
 	isRuined := own.Disk == NoDisk || own.Disk == DiskFailed
-	mayLackWrites := own.Disk != DiskCurrent && !own.Ahead // it may have failed before it went down, or lost its cache
+	mayLackWrites := own.Disk != DiskCurrent && !own.Ahead // the disk may have failed before it was detached, or lost its write cache
 	primaryServes := !s.Nodes.At(all.Primary).Down && !all.Promoting && all.Failure == ""
 	switch {
 	case isRuined && (me.Status != state.Async || me.Whole), mayLackWrites && me.Status == state.Sync:
 		return MirrorWithdraw
 	case own.Disk == DiskFailed:
 		return MirrorDown
-	case me.Difference == state.DifferenceFound && primaryServes: // without a primary, a person may need this copy as it is
+	case me.Difference == state.DifferenceFound && primaryServes: // without a working primary, a user may need this copy unchanged
 		return MirrorSave
 	case due && (own.Disk == DiskCurrent || all.Behind):
 		return MirrorPromote
-	case due: // its disk may have failed before it went down, and DRBD then lets the primary write alone
+	case due: // its disk may have failed before it was detached, in which case DRBD let the primary write alone
 		return MirrorDecline
 	case own.Link < LinkUp && primaryServes:
 		return MirrorFollow
@@ -143,24 +144,24 @@ func nextAsReplica(s *state.State, component, self string, own MirrorCopy) Mirro
 	return MirrorRest
 }
 
-// isDispensable reports whether a former replica's copy could be of no use if the primary died now.
-func isDispensable(s *state.State, component string) bool {
+// canDeleteFormerReplica reports whether a former replica's copy would be useless even if the primary failed now.
+func canDeleteFormerReplica(s *state.State, component string) bool {
 	heir := state.Heir(s, component)
 	return len(s.Carried(component)) == 0 || heir.Status == state.Sync && !s.Nodes.At(heir.Node).Down
 }
 
-// WritesAlone reports whether a node may complete writes to a mirror that no other node has. During a promotion no program runs,
-// and the file system must be able to recover.
+// WritesAlone reports whether a node may acknowledge writes to a mirror that no other node has stored. That is always allowed during a promotion
+// without replicas, because no program runs yet and the file system must be able to recover.
 func WritesAlone(s *state.State, component, self string) bool {
 	rule := state.CommitRuleOf(s, component, self)
 	all := s.Replication.At(component)
 	return len(rule.Nodes) == 0 && (!rule.Blocked || all.Promoting && all.Primary == self)
 }
 
-// MirrorMarks is ReplicaMarks for a mirror. own must have been observed after the rule of s was stored and took effect.
-// stream has only Stalled: how long the pair has not been in sync, or at least ReplicaTimeout if the replica's disk hangs.
+// MirrorMarks is ReplicaMarks for a mirror. own must have been observed after the commit rule of s was stored and took effect. In stream, only
+// Stalled is set: how long the copies have been out of sync, or at least ReplicaTimeout if the replica's disk hangs.
 func MirrorMarks(s *state.State, component, self string, own MirrorCopy, stream Stream, soleVoter bool) []state.MarkReplica {
-	if !own.IsSource() { // a fault of the primary must not cost it its successor
+	if !own.IsSource() { // a faulty primary must not drop the replica that could replace it
 		return nil
 	}
 	streams := map[string]Stream{}
@@ -171,15 +172,15 @@ func MirrorMarks(s *state.State, component, self string, own MirrorCopy, stream 
 			streams[replica.Node] = Stream{Near: true, CaughtUp: replica.Revision}
 		case replica.Node == own.Partner && own.Link == LinkSeeks:
 			streams[replica.Node] = stream
-		default: // waiting would not help
+		default: // drop this replica at once, because waiting would not help
 			streams[replica.Node] = Stream{Stalled: ReplicaTimeout}
 		}
 	}
 	return ReplicaMarks(s, component, self, streams, soleVoter)
 }
 
-// MountsUnclaimed reports whether the primary's node mounts the disk by itself, because no instance there will. Its states
-// must stay readable, and a replica that it is to move to must catch up.
+// MountsUnclaimed reports whether the primary's node must mount the mirrored disk although no instance there will. The data on the disk must stay
+// readable, and a replica that is to become primary must be able to catch up.
 func MountsUnclaimed(s *state.State, component, self string) bool {
 	server, _ := ReplicatedServer(s, component)
 	isHandedOver := func(r state.Instance) bool { return r.IsMirror() }
@@ -188,13 +189,13 @@ func MountsUnclaimed(s *state.State, component, self string) bool {
 	return (server.Node != self || hasEnded) && !s.HasInstanceIn(system, state.Saving, isHandedOver)
 }
 
-// IsMirrorSpent reports whether a mirror is not deployed, and all states have left it by a deployment that is over.
+// IsMirrorSpent reports whether a mirror is no longer deployed, and a finished deployment has moved all data off it.
 func IsMirrorSpent(s *state.State, component string) bool {
 	system, service, _ := state.SplitCustodyKey(component)
 	return len(s.ServiceInstances(system, service))+len(s.Carried(component)) == 0 && !isDeploying(s, system)
 }
 
-// OutlivesAgent reports whether a service needs no keeper to end it with its lease: once replaced, it can acknowledge no write.
+// OutlivesAgent reports whether a service may keep running when its lease expires, because it could not acknowledge any write after a failover.
 func OutlivesAgent(s *state.State, leaseKey string) bool {
 	system, service := state.SplitLeaseKey(leaseKey)
 	isUnmirrored := func(r state.Instance) bool { return !r.Mirrored }

@@ -7,7 +7,7 @@ import (
 	"github.com/isonomia-mesh/isonomia/model/state"
 )
 
-// This file decides when the copies of a mirror are compared, and which one counts if a node cannot trust its own.
+// This file decides when a mirror's two copies are compared, and which copy wins if a node cannot trust its own.
 
 // CompareEvery is the time from the end of one comparison of a mirror's copies to the beginning of the next.
 const CompareEvery = 7 * 24 * time.Hour
@@ -19,11 +19,11 @@ func DueComparison(s *state.State, component, self string, now time.Time) (repli
 	if s.Version < state.ComparisonVersion || all.Primary != self || all.Failure != "" || i < 0 {
 		return replica, false
 	}
-	return all.Replicas[i], now.Sub(all.Compared).Abs() >= CompareEvery // the last primary's clock may have been far ahead
+	return all.Replicas[i], now.Sub(all.Compared).Abs() >= CompareEvery // Abs, because a former primary's clock may have been far ahead
 }
 
-// YieldsToReplica reports whether a primary that does not trust its disk leaves the mirror to a replica. Such a disk may be
-// a provider's snapshot, whereas a replica in sync whose machine has stayed up has every write.
+// YieldsToReplica reports whether a primary that cannot trust its disk hands the mirror over to a replica. The disk may have been restored from a
+// hosting provider's snapshot, whereas an in-sync replica whose machine has stayed up has every write.
 func YieldsToReplica(s *state.State, component string, own MirrorCopy, copies Copies) bool {
 	if s.Version < state.ComparisonVersion || own.Partner != "" {
 		return false

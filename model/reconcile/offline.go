@@ -9,15 +9,15 @@ import (
 	"github.com/isonomia-mesh/isonomia/model/state"
 )
 
-// A node is offline while it reaches no quorum, or is marked down. It can claim nothing then, but keeps serving what
-// it served before: it restarts what crashes or hangs, and wakes what sleeps. Nothing new starts, and nothing ends.
+// This file decides what an offline node does: one that reaches no quorum, or is marked down. It cannot write to the raft log, but keeps serving: it
+// restarts instances that crash or hang, and wakes on-demand services. It starts nothing new, and stops nothing.
 
-// AsServed returns s with the phases of an offline node's instances as that node knows them. An instance that was lost
-// with the node is active or asleep as before, and one that has started without a report is active.
+// AsServed returns s with the phases of an offline node's instances corrected to what that node knows. An instance that the cluster marked as lost is
+// active or asleep as before, and an instance whose start could not be reported is active.
 func AsServed(s *state.State, self string, own Own) *state.State {
 	local := *s
 	for key, r := range s.Instances.Prefix(self + "/") {
-		if phase := servedPhase(s, r, own); phase != r.Phase {
+		if phase := phaseWhileOffline(s, r, own); phase != r.Phase {
 			r.Phase = phase
 			local.Instances = local.Instances.Set(key, r)
 		}
@@ -25,14 +25,14 @@ func AsServed(s *state.State, self string, own Own) *state.State {
 	return &local
 }
 
-func servedPhase(s *state.State, r state.Instance, own Own) state.Phase {
+func phaseWhileOffline(s *state.State, r state.Instance, own Own) state.Phase {
 	lost := r.Phase == state.Lost || r.Phase == state.Planned || r.Phase == state.Prepared
 	sleeps := r.Slept && (lost || r.Phase == state.Sleeping || r.Phase == state.Stopping)
 	switch {
-	case lost && r.ServedIn != 0 && !r.Slept && r.Halted == "": // also one that has a spare elsewhere
+	case lost && r.ServedIn != 0 && !r.Slept && r.Halted == "": // even if it has a replacement on another node
 		return state.Active
-	case r.Obsolete || r.Halted != "" || r.Job || r.IsJob() || r.Trial || !hasItsData(s, r):
-	case !r.Slept && Deployed(s, r): // a rollback of the data must know whether clients have reached it
+	case r.Obsolete || r.Halted != "" || r.Job || r.IsJob() || r.Trial || !hasCurrentData(s, r):
+	case !r.Slept && Deployed(s, r): // not active yet: rolling its data back requires a record of whether clients reached it
 	case (sleeps || r.Phase == state.Starting) && own.Processes[r.Key].Running && !own.Busy[r.Key]:
 		return state.Active
 	case sleeps:
@@ -41,13 +41,13 @@ func servedPhase(s *state.State, r state.Instance, own Own) state.Phase {
 	return r.Phase
 }
 
-// hasItsData reports whether the files on an instance's node are the state that it is to serve.
-func hasItsData(s *state.State, r state.Instance) bool {
+// hasCurrentData reports whether the instance needs no data, or its node owns the data on the timeline that the instance expects.
+func hasCurrentData(s *state.State, r state.Instance) bool {
 	c := s.Custody.At(r.CustodyKey())
 	return !r.Managed || c.Node == r.Node && c.Timeline == r.Spec.Timeline
 }
 
-// Behind reports whether the node runs a process that was claimed after s, and that s does not know. Then s is too old to act on.
+// Behind reports whether the node runs a process that was started after s, and that s does not list. In that case s is too old to act on.
 func Behind(s *state.State, own Own) bool {
 	for key, p := range own.Processes {
 		if p.Running && p.Claim > s.Index && !s.Instances.At(key).Answers() {
@@ -57,40 +57,40 @@ func Behind(s *state.State, own Own) bool {
 	return false
 }
 
-// Offline is NextOffline without the time to call again.
+// Offline is NextOffline without the wake-up time.
 func Offline(s *state.State, self string, own Own, now time.Time) (steps []Step) {
 	steps, _ = NextOffline(s, self, own, now)
 	return steps
 }
 
-// NextOffline is Next for a node that is offline. s comes from AsServed. None of the steps needs the log.
+// NextOffline is Next for a node that is offline. s must come from AsServed. None of the returned steps writes to the raft log.
 func NextOffline(s *state.State, self string, own Own, now time.Time) (steps []Step, wake time.Time) {
-	o := offline{turn: &turn{s: s, own: own, now: now}, coming: map[string]bool{}}
+	o := offlinePlanner{turn: &turn{s: s, own: own, now: now}, isStarting: map[string]bool{}}
 	for _, r := range s.Instances.Prefix(self + "/") {
 		switch {
 		case r.Phase == state.Active && own.Processes[r.Key].Running:
 			if _, ill := own.Unwell[r.Key]; ill && !own.Busy[r.Key] && o.mayStart(r) && !state.NeedsOtherNodes(s, r) {
 				o.unwell(r)
 			}
-		case r.OnDemand != nil && own.Processes[r.Key].Done && !o.called(r): // it has gone to sleep by itself
+		case r.OnDemand != nil && own.Processes[r.Key].Done && !o.called(r): // the on-demand program has exited by itself, and no client is waiting
 		case r.Phase == state.Active, r.Phase == state.Starting, r.Phase == state.Sleeping && o.called(r):
-			o.bringUp(r)
+			o.startWithDependencies(r)
 		}
 	}
 	return o.steps, o.wake
 }
 
-type offline struct {
+type offlinePlanner struct {
 	*turn
-	coming map[string]bool // the results of bringUp, by instance
+	isStarting map[string]bool // caches the results of startWithDependencies, by instance key
 }
 
-// bringUp starts an instance after its dependencies on this node. It reports whether the instance is about to run.
-func (o offline) bringUp(r state.Instance) bool {
-	if coming, seen := o.coming[r.Key]; seen {
+// startWithDependencies starts an instance, after its dependencies on this node. It reports whether the instance is about to run.
+func (o offlinePlanner) startWithDependencies(r state.Instance) bool {
+	if coming, seen := o.isStarting[r.Key]; seen {
 		return coming
 	}
-	o.coming[r.Key] = false
+	o.isStarting[r.Key] = false
 	f, p := o.failure(r), o.own.Processes[r.Key]
 	switch {
 	case o.own.Busy[r.Key]:
@@ -99,37 +99,37 @@ func (o offline) bringUp(r state.Instance) bool {
 	case !o.awaitsDependency(r):
 		o.add(Step{Kind: StepRepair, Instance: r.Key, Reason: "the service's process is no longer running"})
 	}
-	o.coming[r.Key] = f.Attempts == 0 // a dependency that keeps failing must not keep its users down
-	return o.coming[r.Key]
+	o.isStarting[r.Key] = f.Attempts == 0 // dependents do not wait for a dependency that keeps failing
+	return o.isStarting[r.Key]
 }
 
-func (o offline) awaitsDependency(r state.Instance) (waits bool) {
+func (o offlinePlanner) awaitsDependency(r state.Instance) (waits bool) {
 	for _, on := range r.DependsOn {
-		if d, ok := o.s.Dependency(on); ok && d.Node == r.Node && o.bringUp(d) {
+		if d, ok := o.s.Dependency(on); ok && d.Node == r.Node && o.startWithDependencies(d) {
 			waits = true
 		}
 	}
 	return waits
 }
 
-// mayStart reports whether an instance may start without a claim.
-func (o offline) mayStart(r state.Instance) bool {
+// mayStart reports whether it is safe to start an instance without first recording a claim in the raft log.
+func (o offlinePlanner) mayStart(r state.Instance) bool {
 	switch {
 	case r.Halted != "" || r.Job || r.IsJob() || r.Obsolete && r.Phase != state.Active:
 		return false
 	case r.Phase != state.Active && r.Phase != state.Starting && r.Phase != state.Sleeping:
 		return false
-	case !hasItsData(o.s, r) || o.collides(r):
+	case !hasCurrentData(o.s, r) || o.conflictsWithRunning(r):
 		return false
 	case !r.Exclusive:
 		return true
 	}
 	permit, held := o.own.Permits[r.LeaseKey()]
-	return held && o.s.Index >= permit.Mark && o.mayRun(r) && o.filesReady(r)
+	return held && o.s.Index >= permit.Mark && o.mayRun(r) && o.areFilesReady(r)
 }
 
-// filesReady reports whether the states whose files an instance uses are on its node, and are not being saved or restored.
-func (o offline) filesReady(r state.Instance) bool {
+// areFilesReady reports whether all data whose files the instance uses is on its node, and is not being saved or restored.
+func (o offlinePlanner) areFilesReady(r state.Instance) bool {
 	for _, key := range o.s.LeaseGroup(r.LeaseKey()) {
 		for _, d := range o.s.ServiceInstances(state.SplitLeaseKey(key)) {
 			if d.Managed && d.Node == r.Node && (d.Moving() || o.s.Custody.At(d.CustodyKey()).Node != r.Node) {
@@ -140,8 +140,8 @@ func (o offline) filesReady(r state.Instance) bool {
 	return true
 }
 
-// collides does the work of the gates: it reports whether a process that runs or starts here cannot run beside r.
-func (o offline) collides(r state.Instance) bool {
+// conflictsWithRunning reports whether a process that runs or starts on this node must not run beside r. When online, Apply checks this instead.
+func (o offlinePlanner) conflictsWithRunning(r state.Instance) bool {
 	inTheWay := func(key string) bool {
 		other := o.s.Specs.Ref(key)
 		switch {
@@ -150,7 +150,7 @@ func (o offline) collides(r state.Instance) bool {
 		case other == nil:
 			return r.Exclusive
 		case other.System == r.System && other.Service == r.Service:
-			if r.PerNode && other.PerNode && r.Index != other.Index { // siblings, whatever the order of their updates
+			if r.PerNode && other.PerNode && r.Index != other.Index { // instances with different indexes may run together, whatever their versions
 				return false
 			}
 			return r.Alone || state.WhyAlone(r.InstanceSpec, *other) != ""
@@ -162,7 +162,7 @@ func (o offline) collides(r state.Instance) bool {
 		}
 		return false
 	}
-	for key := range o.own.inUse() {
+	for key := range o.own.instancesInUse() {
 		if inTheWay(key) {
 			return true
 		}
@@ -170,8 +170,8 @@ func (o offline) collides(r state.Instance) bool {
 	return slices.ContainsFunc(o.steps, func(st Step) bool { return inTheWay(st.Instance) })
 }
 
-// inUse yields the keys of the instances that run, or have a step under way. A key may come twice.
-func (own Own) inUse() iter.Seq[string] {
+// instancesInUse yields the keys of the instances that are running or have a step in progress. It may yield a key twice.
+func (own Own) instancesInUse() iter.Seq[string] {
 	return func(yield func(string) bool) {
 		for key, p := range own.Processes {
 			if p.Running && !yield(key) {

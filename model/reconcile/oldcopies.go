@@ -7,27 +7,29 @@ import (
 	"github.com/isonomia-mesh/isonomia/model/state"
 )
 
-// An old copy is what a node still has of a state that it does not hold. It may have writes that nothing else has.
+// This file decides when an old copy must be saved or kept. An old copy is a service's data on a node that no longer owns it (has no custody). It may
+// contain writes that exist nowhere else.
 
-// Receipt is a node's note that its copy has no acknowledged write beyond a snapshot. The node discards it before it reports
-// the service active.
+// Receipt is a node's record that a snapshot contains all acknowledged writes of its copy of the data. The node deletes the receipt before it reports
+// the service as active.
 type Receipt struct {
 	Component string `json:"component"`
 	Carrier   string `json:"carrier,omitempty"`
-	Snapshot  string `json:"snapshot"` // id
-	// Continued says that the service goes on from the snapshot, on Timeline.
+	Snapshot  string `json:"snapshot"` // the snapshot's id
+	// Continued is true if the service continues from the snapshot, on Timeline.
 	Continued bool   `json:"continued,omitempty"`
 	Timeline  string `json:"timeline,omitempty"`
-	// Removed is how many nodes had been removed. Data that were lost with a node begin anew, on the first timeline again.
+	// Removed is the number of removed nodes at the time. Timeline alone is not enough, because data lost with a removed node restarts on the first
+	// timeline.
 	Removed int `json:"removed,omitempty"`
 }
 
-// StrayReceipt returns the receipt for a copy whose writes are only kept in a snapshot.
+// StrayReceipt returns the receipt for a copy that was saved as a stray snapshot, from which the service does not continue.
 func StrayReceipt(r state.InstanceSpec, snapshot string) Receipt {
 	return Receipt{Component: r.CustodyKey(), Carrier: r.Carrier, Snapshot: snapshot}
 }
 
-// MoveReceipt returns the receipt for a copy from whose data the service goes on.
+// MoveReceipt returns the receipt for a copy from whose snapshot the service continues, as in a move.
 func MoveReceipt(s *state.State, r state.InstanceSpec, snapshot string) Receipt {
 	x := StrayReceipt(r, snapshot)
 	x.Continued = true
@@ -36,21 +38,21 @@ func MoveReceipt(s *state.State, r state.InstanceSpec, snapshot string) Receipt 
 	return x
 }
 
-// Covers reports whether the copy on r's node may be replaced without being saved. Each take-over begins a timeline, so on the
-// same one the service has all writes of the copy, even once retention has dropped the snapshot.
+// Covers reports whether the copy on r's node may be overwritten without saving it first. Every take-over begins a new timeline, so on the same
+// timeline the service has all of the copy's writes, even after the snapshot has expired.
 func (x Receipt) Covers(s *state.State, r state.InstanceSpec) bool {
 	_, leftByTakeOver := s.AwaitedLoss(r.CustodyKey(), r.Node)
 	if x.Component != r.CustodyKey() || x.Carrier != r.Carrier || leftByTakeOver {
 		return false
 	}
 	isConverting := x.Snapshot == ""
-	keepsItsName := s.Custody.Has(x.Component) || isConverting // under another one, a take-over would not show
+	keepsItsName := s.Custody.Has(x.Component) || isConverting // after a rename, a take-over would not change this component's timeline
 	isContinued := keepsItsName && x == MoveReceipt(s, r, x.Snapshot)
 	return isContinued || s.Copies(x.Component).Reaches(x.Snapshot)
 }
 
-// NeedsStray reports whether the dump of the copy on r's node must be recorded. A snapshot with the same id is not enough if the
-// service has left its timeline, for retention will drop it. But only a node that hosts the service may record an id twice.
+// NeedsStray reports whether the dump of the copy on r's node must be recorded as a stray snapshot. An existing snapshot with the same id is not
+// enough if the service has left its timeline, because it will expire. However, only a node that hosts the service may record an id twice.
 func NeedsStray(s *state.State, r state.InstanceSpec, id string) bool {
 	copies := s.Copies(r.CustodyKey())
 	loss, _ := s.AwaitedLoss(r.CustodyKey(), r.Node)
@@ -61,7 +63,7 @@ func NeedsStray(s *state.State, r state.InstanceSpec, id string) bool {
 	return !copies.Reaches(id)
 }
 
-// Worth returns that of a dump of the copy on r's node.
+// Worth returns WorthSpare if the service already continues from the same data as this dump of the copy on r's node, and "" otherwise.
 func (x Receipt) Worth(s *state.State, r state.InstanceSpec, dump string) state.StrayWorth {
 	if x == MoveReceipt(s, r, dump) && s.Custody.Has(x.Component) {
 		return state.WorthSpare
@@ -69,22 +71,22 @@ func (x Receipt) Worth(s *state.State, r state.InstanceSpec, dump string) state.
 	return ""
 }
 
-// SavesAtOnce reports whether a node should save its old copy of a component now, because that may have the last of some writes.
-// Where the service is to run, or a replica, the copy is saved before it is replaced.
+// SavesAtOnce reports whether a node should save its old copy of a component now, because it may be the last copy of some writes. A node that is to
+// run the service or a replica saves the copy later, before overwriting it.
 func SavesAtOnce(s *state.State, component, node string) bool {
 	_, awaited := s.AwaitedLoss(component, node)
 	isLeftAlone := !plan.Hosts(s, node, component) && !s.Custody.At(component).MayReturnTo(node)
 	return !s.Nodes.At(node).Down && (s.IsLost(component) || awaited && isLeftAlone)
 }
 
-// WhyKept returns why gc must leave a copy that GarbageCopy finds unwanted; "" if it may go. While the newer data are out of
-// reach, that copy may be the best one. answers tells whether another node can be reached now, for State learns of a death late.
+// WhyKept returns why gc must keep a copy that GarbageCopy reports as unneeded, or "" if it may be deleted. While the newer data is unreachable, the
+// copy may be the best one. answers reports whether a node is reachable right now, because State learns of failures late.
 func WhyKept(s *state.State, r state.InstanceSpec, answers func(node string) bool) string {
 	isAway := func(node string) bool {
 		return node != r.Node && s.Nodes.Has(node) && (s.Nodes.At(node).Down || !answers(node))
 	}
 	held, known := s.Custody.Get(r.CustodyKey())
-	if !known { // the data may go on under another name
+	if !known { // the data may have been renamed, and live on under another key
 		for _, other := range s.Custody.Refs(r.System + "/") {
 			if isAway(other.Node) {
 				return fmt.Sprintf("%s, which has data of this system, is down", s.NodeName(other.Node))
@@ -92,20 +94,20 @@ func WhyKept(s *state.State, r state.InstanceSpec, answers func(node string) boo
 		}
 		return ""
 	}
-	if node := awayHolder(s, r.CustodyKey(), isAway); node != "" {
+	if node := unreachableHolder(s, r.CustodyKey(), isAway); node != "" {
 		return fmt.Sprintf("%s, which has the newest data, is down", s.NodeName(node))
 	}
 	holderIsSick := held.Node != r.Node && s.Nodes.At(held.Node).Sick != ""
-	if holderIsSick && len(s.ServiceInstances(r.System, r.Service)) == 0 { // no service shows that they can be read
+	if holderIsSick && len(s.ServiceInstances(r.System, r.Service)) == 0 { // no running service proves that the newest data is readable
 		return fmt.Sprintf("%s, which has the newest data, has a disk problem", s.NodeName(held.Node))
 	}
 	return ""
 }
 
-// awayHolder returns a node without which a component's newest data are out of reach; "" if there is none.
-func awayHolder(s *state.State, component string, isAway func(node string) bool) string {
+// unreachableHolder returns an unreachable node that has the only copy of a component's newest data, or "" if there is none.
+func unreachableHolder(s *state.State, component string, isAway func(node string) bool) string {
 	held := s.Custody.At(component)
-	copies := s.Copies(component).Where(func(x state.Copy) bool { return !x.IsReplica() }) // gc may be about to delete those
+	copies := s.Copies(component).Where(func(x state.Copy) bool { return !x.IsReplica() }) // ignore replicas, which gc may be about to delete
 	for _, x := range copies.LostWithout(func(x state.Copy) bool { return isAway(x.Node) }) {
 		isMoving := x.IsStored() && x.Snapshot.ID == held.Snapshot
 		mayGoOn := x.Kind == state.CopyOld && held.MayReturnTo(x.Node)

@@ -2,7 +2,7 @@ package reconcile
 
 import "time"
 
-// firstSeen returns since when every decision has asked about a key.
+// firstSeen returns the time since which every call of Decide has asked about key. A key that one call skips is forgotten.
 func (d *decision) firstSeen(key string) time.Time {
 	first, seen := d.old.Seen[key]
 	if !seen {
@@ -12,7 +12,7 @@ func (d *decision) firstSeen(key string) time.Time {
 	return first
 }
 
-// hasLasted reports whether that is so long ago. If not, it sets the wake-up.
+// hasLasted reports whether every call of Decide has asked about key for at least the given time. If not, it schedules a wake-up.
 func (d *decision) hasLasted(key string, patience time.Duration) bool {
 	at := d.firstSeen(key).Add(patience)
 	if d.now.Before(at) {

@@ -6,18 +6,18 @@ import (
 	"github.com/isonomia-mesh/isonomia/model/state"
 )
 
-// A primary that reaches no leader runs on while each of its replicas' nodes promises not to be promoted, as in Patroni's
-// failsafe mode. A promise is a lease: the primary counts LeaseTTL from its request, and the replica waits FenceAfter from
-// its answer.
+// This file lets a primary that reaches no leader keep running while each of its replicas promises not to be promoted, as in Patroni's failsafe mode.
+// A promise is a lease: the primary counts LeaseTTL from its request, and the replica waits FenceAfter from its answer.
 //
-// No commit depends on these times, because a replaced primary waits for a replica that has left it. They bound stale reads.
+// These times only limit stale reads. No commit depends on them, because a replaced primary waits for a replica that has left it.
 
-// FailsOver reports whether r is a primary that only one of its own replicas replaces without a person.
+// FailsOver reports whether r is a replicated primary with automatic failover, so that only its own replicas can replace it automatically.
 func FailsOver(s *state.State, r state.InstanceSpec) bool {
 	return r.Replicates && s.Policy(r.System, r.Service).FailsOver()
 }
 
-// Promisers returns, by component, the nodes whose promises keep a primary on self running. There is at least one for each.
+// Promisers returns, for each primary on this node, the replica nodes that must promise not to take over if it is to run without a leader. The map is
+// by component, and has no empty list.
 func Promisers(s *state.State, self string) map[string][]string {
 	nodes := map[string][]string{}
 	for component, all := range s.Replication.All() {
@@ -28,7 +28,7 @@ func Promisers(s *state.State, self string) map[string][]string {
 	return nodes
 }
 
-// CanPromise returns why a node must refuse its promise to the node that asks; "" if it may give it.
+// CanPromise returns why this node must not promise the asking primary that it will not take over, or "" if it may promise.
 func CanPromise(s *state.State, component, asker string) string {
 	switch {
 	case asker == "" || s.Replication.At(component).Primary != asker:
@@ -41,8 +41,8 @@ func CanPromise(s *state.State, component, asker string) string {
 	return ""
 }
 
-// AwaitsPromise reports whether r must wait out its node's promise before it starts. In a switchover the former primary has
-// stopped, but only a cluster without a fenced node shows that it was one. A node that was switched off has stopped it as well.
+// AwaitsPromise reports whether a newly promoted primary r must wait until its node's promise to the old primary has expired. The wait is needless if
+// the old primary has stopped, which is known only if no node is fenced, apart from nodes that have left or were switched off.
 func AwaitsPromise(s *state.State, r state.InstanceSpec) bool {
 	if !s.Replication.At(r.CustodyKey()).Promoting {
 		return false

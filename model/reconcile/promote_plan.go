@@ -10,15 +10,15 @@ import (
 	"github.com/isonomia-mesh/isonomia/model/state"
 )
 
-// AwaitsComparison is the Failure of state.PrimaryCompares. Before Version 17 it stood for that code, so it never changes.
+// AwaitsComparison is the Failure text for the cause state.PrimaryCompares. Before Version 17 the text served as the code, so it must never change.
 const AwaitsComparison = "after its crash it waits to compare its data with a replica's"
 
-// WaitsForAReplica reports whether a primary could start, but does not while a replica has or may have more.
+// WaitsForAReplica reports whether a primary could start, but waits because a replica has, or may have, newer data.
 func WaitsForAReplica(all state.Replication) bool {
 	return all.Behind || causeOfFailure(all) == state.PrimaryCompares
 }
 
-// causeOfFailure also decodes the reports that have no code.
+// causeOfFailure returns the cause of a primary's failure. For reports of older releases, which have no Cause, it derives one from the text.
 func causeOfFailure(all state.Replication) state.PrimaryCause {
 	switch {
 	case all.Failure == "":
@@ -31,8 +31,8 @@ func causeOfFailure(all state.Replication) state.PrimaryCause {
 	return state.PrimaryFaulty
 }
 
-// Nominee returns the node whose data a person is offered although they may lack commits; "" if a node that is up has all commits,
-// or if the archive has more than any copy.
+// Nominee returns the node whose replica a user may choose to promote although it may lack commits. It returns "" if a live node has all commits, or
+// if the WAL archive is newer than every replica.
 func Nominee(s *state.State, component string, copies Copies) string {
 	best := cmp.Or(BestCopies(s, component, copies)...)
 	replica, _ := s.Replication.At(component).Replica(best)
@@ -45,8 +45,8 @@ func Nominee(s *state.State, component string, copies Copies) string {
 	return best
 }
 
-// WithBestCopy returns a copy of s for a plan that gives up a server's primary. Replicas whose data are damaged count for nothing in it.
-// If that leaves none that is up and has every commit, it has the Nominee.
+// WithBestCopy returns a copy of s for planning the replacement of a server's primary, in which damaged replicas count as out of sync. If no live
+// replica with all commits remains, the Nominee becomes the promotion candidate.
 func WithBestCopy(s *state.State, component string, copies Copies) *state.State {
 	all, then := s.Replication.At(component), *s
 	all.Replicas = slices.Clone(all.Replicas)
@@ -59,30 +59,30 @@ func WithBestCopy(s *state.State, component string, copies Copies) *state.State 
 	return then.WithNominee(component, Nominee(&then, component, copies))
 }
 
-// PromoteRequest is a person's request to give a server another primary.
+// PromoteRequest is a user's request to make another node the primary of a server.
 type PromoteRequest struct {
 	System, Service string
-	To              string // id of the node; "": the best copy
+	To              string // the node's id; empty to choose the best replica
 }
 
 // PromoteMethod is how a primary is replaced.
 type PromoteMethod string
 
-// Methods of a promotion.
+// The values of PromoteMethod.
 const (
-	PromoteBySwitchover PromoteMethod = "switchover" // the primary serves, and hands over in a deployment
-	PromoteByDeposal    PromoteMethod = "deposal"    // its node is up, and is not asked
-	PromoteByFailover   PromoteMethod = "failover"   // its node is down
-	PromoteInPlace      PromoteMethod = "in place"   // it opens without the replica that it waits for
+	PromoteBySwitchover PromoteMethod = "switchover" // the primary is healthy, and hands over in a deployment
+	PromoteByDeposal    PromoteMethod = "deposal"    // the primary's node is up, but the primary is replaced without its cooperation
+	PromoteByFailover   PromoteMethod = "failover"   // the primary's node is down
+	PromoteInPlace      PromoteMethod = "in place"   // the primary stays, and starts without the replica that it was waiting for
 )
 
-// PromotePlan is what a promotion does. Holder is the node of the present primary, and Heir.Node that of the next one.
+// PromotePlan describes a promotion. Holder is the node of the current primary, and Heir.Node is the node of the new one.
 type PromotePlan struct {
 	RestorePlan
 	By PromoteMethod
 }
 
-// ServerOf returns the instance of a replicated server, or of the one in which a database is.
+// ServerOf returns the instance of the named replicated server, or of the server or mirror that stores the named service's data.
 func ServerOf(s *state.State, system, service string) (state.Instance, error) {
 	r, err := StateInstance(s, system, service)
 	if slices.ContainsFunc(s.ServiceInstances(system, service), func(o state.Instance) bool { return o.Mirrored && !o.Obsolete }) {
@@ -98,7 +98,7 @@ func ServerOf(s *state.State, system, service string) (state.Instance, error) {
 	return r, err
 }
 
-// PlanPromotion decides how a request is carried out. Its error is a *Refusal.
+// PlanPromotion decides how to carry out a user's request for a new primary. Its error is a *Refusal.
 func PlanPromotion(s *state.State, req PromoteRequest, copies Copies) (p PromotePlan, err error) {
 	r, err := ServerOf(s, req.System, req.Service)
 	if err != nil {
@@ -128,17 +128,18 @@ func PlanPromotion(s *state.State, req PromoteRequest, copies Copies) (p Promote
 	default:
 		p.By = PromoteByDeposal
 	}
-	if p.Heir, err = p.chooseHeir(s, req.To, copies); err != nil {
+	if p.Heir, err = p.chooseNewPrimary(s, req.To, copies); err != nil {
 		return p, err
 	}
 	if p.Node = p.Heir.Node; p.By == PromoteByFailover && !p.Holder.Fenced {
-		return p, p.notFenced()
+		return p, p.notFencedError()
 	}
 	return p, nil
 }
 
-// chooseHeir takes data that may lack commits by itself only if no other node is known to have them.
-func (p PromotePlan) chooseHeir(s *state.State, to string, copies Copies) (state.Replica, error) {
+// chooseNewPrimary picks the replica to promote. Unless the user names one, it picks a replica that may lack commits only if no other node is known
+// to have them.
+func (p PromotePlan) chooseNewPrimary(s *state.State, to string, copies Copies) (state.Replica, error) {
 	r, component := p.Instance, p.Instance.CustodyKey()
 	best, known := BestCopies(s, component, copies), state.Heir(s, component)
 	heir, _ := s.Replication.At(component).Replica(cmp.Or(to, cmp.Or(best...)))
@@ -146,7 +147,7 @@ func (p PromotePlan) chooseHeir(s *state.State, to string, copies Copies) (state
 	command := fmt.Sprintf("isonomia promote %s --to %s --system %s", r.Service, s.NodeName(cmp.Or(heir.Node, "NODE")), r.System)
 	switch {
 	case p.By == PromoteBySwitchover && (to != "" || heir.HasAll()):
-		return state.Replica{Node: heir.Node, Status: state.Sync}, nil // it will be by then
+		return state.Replica{Node: heir.Node, Status: state.Sync}, nil // a switchover waits until the replica is in sync
 	case p.By == PromoteBySwitchover:
 		return heir, &Refusal{Message: "no replica of " + r.Service + " is in sync", Hint: "To wait until a replica on a node of your choice is in sync, and then promote it: " + command}
 	case to != "" && !slices.Contains(best, to):
@@ -155,7 +156,7 @@ func (p PromotePlan) chooseHeir(s *state.State, to string, copies Copies) (state
 	case heir.HasAll():
 		return heir, nil
 	case to == "" && (heir.Node == "" || !heir.Unproven && Nominee(s, component, copies) == ""):
-		return heir, p.noCopy()
+		return heir, p.noCopyError()
 	case to == "" && (known.HasAll() || !p.Holder.Down):
 		has := cmp.Or(known.Node, p.Holder.ID)
 		return heir, &Refusal{Message: fmt.Sprintf("the copy of %s on %s may lack %ss that %s has", r.Service, s.NodeName(heir.Node), plan.WriteNoun(component), s.NodeName(has)),
@@ -165,7 +166,7 @@ func (p PromotePlan) chooseHeir(s *state.State, to string, copies Copies) (state
 	return heir, nil
 }
 
-func (p PromotePlan) noCopy() error {
+func (p PromotePlan) noCopyError() error {
 	r := p.Instance
 	if r.IsMirror() {
 		hint := fmt.Sprintf("See isonomia status --system %s.", r.System)

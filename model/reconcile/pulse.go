@@ -8,23 +8,23 @@ import (
 	"github.com/isonomia-mesh/isonomia/model/state"
 )
 
-// Limits below which a primary does not count as failed, whatever its take_over says.
+// Minimum times for which a primary must be faulty or stalled before it counts as failed, whatever its take_over setting says.
 const (
-	leastFault         = 3 * time.Second  // the restart after a crash takes that long
-	leastStall         = 10 * time.Second // a busy machine may be that slow
-	leastRecoveryStall = time.Minute      // a recovery shows its progress only by segments
-	// steadyPulse is how long a primary must serve for its faults to be forgotten. One that crashes again and again serves now and then.
-	steadyPulse = 3 * time.Second
+	minFaultDuration         = 3 * time.Second  // a restart after a crash takes this long
+	minStallDuration         = 10 * time.Second // a busy machine may stall for this long
+	minRecoveryStallDuration = time.Minute      // crash recovery reports progress only once per WAL segment
+	// steadyAfter is how long a primary must serve before its faults are forgotten, because a primary in a crash loop also serves briefly.
+	steadyAfter = 3 * time.Second
 )
 
-// Pulse adds up the Vitals of a primary. Time in which nobody looked does not count.
+// Pulse accumulates a primary's health checks (Vitals) into the times for which it has failed, stalled or served. Time without checks does not count.
 type Pulse struct {
 	failed, stalled, served time.Duration
-	fault                   string // the newest
+	fault                   string // the most recent fault
 	last                    state.Vitals
 }
 
-// After returns the pulse after one more look, which stands for the given time.
+// After returns p updated with one more health check, which covers the duration step.
 func (p Pulse) After(v state.Vitals, step time.Duration) Pulse {
 	if p.stalled += step; v.Stall == "" || v.Progress != p.last.Progress {
 		p.stalled = 0
@@ -43,32 +43,32 @@ func (p Pulse) After(v state.Vitals, step time.Duration) Pulse {
 	return p
 }
 
-// Steady reports whether the primary has served for a while.
-func (p Pulse) Steady() bool { return p.served >= steadyPulse }
+// Steady reports whether the primary has served without a break for long enough that its earlier faults are forgotten.
+func (p Pulse) Steady() bool { return p.served >= steadyAfter }
 
-// Ails reports whether the last look found anything but a primary that serves.
+// Ails reports whether the last health check found the primary faulty, stalled or recovering.
 func (p Pulse) Ails() bool { return p.last != state.Vitals{} }
 
 // Falters reports whether the primary may be about to fail.
 func (p Pulse) Falters() bool { return p.last.Fault != "" || p.stalled > 0 }
 
-// Failure returns why the primary has not been able to commit for as long as its policy allows; "" if it has.
+// Failure returns why the primary cannot commit, once that has lasted longer than its policy allows. Otherwise it returns "".
 func (p Pulse) Failure(policy state.StatePolicy) string {
 	patience := cmp.Or(max(policy.TakeOver, 0), plan.DefaultPromotion)
 	switch {
-	case p.last.Fault != "" && p.failed >= max(patience, leastFault):
+	case p.last.Fault != "" && p.failed >= max(patience, minFaultDuration):
 		return p.fault
-	case p.stalled >= max(patience, leastStall) && (!p.last.Recovers || p.stalled >= leastRecoveryStall):
+	case p.stalled >= max(patience, minStallDuration) && (!p.last.Recovers || p.stalled >= minRecoveryStallDuration):
 		return p.last.Stall
 	}
 	return ""
 }
 
-// Cause returns the code of Failure.
+// Cause returns the machine-readable cause that goes with the text of Failure.
 func (p Pulse) Cause() state.PrimaryCause { return cmp.Or(p.last.Cause, state.PrimaryFaulty) }
 
-// WatchedPrimary returns the instance that should take a server's commits on a node. ok is false while the server is stopped on purpose,
-// and while a deployment tries a new one: that is rolled back, and would fail on a replica as well.
+// WatchedPrimary returns the instance that should accept a server's commits on a node. ok is false while the server is stopped on purpose, and while
+// a deployment starts a new version: its failure causes a rollback, because it would fail on a replica too.
 func WatchedPrimary(s *state.State, component, node string) (r state.Instance, ok bool) {
 	r, _ = ReplicatedServer(s, component)
 	all := s.Replication.At(component)

@@ -9,17 +9,17 @@ import (
 	"github.com/isonomia-mesh/isonomia/model/state"
 )
 
-// ReplicaPatience is how long a replica must have had a Problem before another node gets one.
+// ReplicaPatience is how long a replica must have had a Problem before it is replaced by one on another node.
 const ReplicaPatience = 30 * time.Second
 
-// RebootPatience is how long a replica is awaited whose machine was shut down. It then needs only the WAL of that time.
+// RebootPatience is how long to wait for a replica whose machine was shut down before replacing it. If it returns, it only needs the WAL it missed.
 const RebootPatience = 3 * time.Minute
 
-// replicaNodes proposes the nodes of the replicas of a system's servers.
-func (d *decision) replicaNodes(sys state.System) {
+// proposeReplicaNodes chooses the nodes for the replicas of each of a system's servers, and proposes any change.
+func (d *decision) proposeReplicaNodes(sys state.System) {
 	for component, all := range d.s.Replication.Prefix(sys.Name + "/") {
 		failing, rebooting := d.failingReplicas(component, all), d.rebootingReplicas(component, all)
-		memo, print := "replicas "+component, d.replicasPrint(sys, component, failing)+fmt.Sprint(rebooting)
+		memo, print := "replicas "+component, d.replicasFingerprint(sys, component, failing)+fmt.Sprint(rebooting)
 		if d.old.Composed[memo] != print {
 			s := plan.WithNodes(d.s, func(n state.Node) state.Node { n.Fenced = false; return n }, rebooting...)
 			if nodes := plan.WantedReplicas(d.v.parser(), s, component, failing); !slices.Equal(nodes, all.Nodes()) {
@@ -40,11 +40,12 @@ func (d *decision) failingReplicas(component string, all state.Replication) (nod
 	return nodes
 }
 
-// rebootingReplicas returns the nodes whose replicas are not replaced yet. A strict server cannot wait: its commits would, too.
+// rebootingReplicas returns the down nodes whose replicas are not replaced yet, because they may be rebooting. A strict server does not wait, because
+// its commits would be blocked meanwhile.
 func (d *decision) rebootingReplicas(component string, all state.Replication) (nodes []string) {
 	for _, id := range all.Nodes() {
 		n := d.s.Nodes.At(id)
-		mayReturn := n.Off || n.Down && state.IsMirror(component) // a mirror has one partner, and a new one needs all data
+		mayReturn := n.Off || n.Down && state.IsMirror(component) // wait for a mirror's replica even after a crash: a new one needs a full copy
 		if mayReturn && !d.s.PolicyOf(component).Strict && !d.hasLasted("reboot/"+component+"/"+id, RebootPatience) {
 			nodes = append(nodes, id)
 		}
@@ -52,10 +53,10 @@ func (d *decision) rebootingReplicas(component string, all state.Replication) (n
 	return nodes
 }
 
-// replicasPrint returns a fingerprint of the inputs of plan.WantedReplicas. Other systems and servers may free resources.
-func (d *decision) replicasPrint(sys state.System, component string, failing []string) string {
+// replicasFingerprint returns a fingerprint of the inputs of plan.WantedReplicas. It includes other systems and servers, which may free resources.
+func (d *decision) replicasFingerprint(sys state.System, component string, failing []string) string {
 	_, service, _ := state.SplitCustodyKey(component)
-	// The whole record counts: a failure ends, and a whole copy is released, without a new revision.
+	// Include the whole Replication record, because its Revision does not change when a failure ends or a complete copy is released.
 	print := fmt.Append(nil, d.nodesPrint(sys), failing, d.s.Replication.At(component), d.s.Custody.At(component))
 	for _, r := range d.s.ServiceInstances(sys.Name, service) {
 		print = fmt.Append(print, r.Phase)

@@ -11,28 +11,28 @@ import (
 // ReplicaTimeout is how long commits wait for a replica that makes no progress, although its node is up.
 const ReplicaTimeout = 5 * time.Second
 
-// Stream is what a primary observes of one replica.
+// Stream is the status of the replication to one replica, as observed by the primary.
 type Stream struct {
-	// Near says that the replica streams, and lags so little that commits may wait for it.
+	// Near is true if the replica is streaming, and lags so little that commits may wait for it.
 	Near bool
-	// Stalled is how long it has been disconnected, or behind without flushing anything. Time in which the primary did
-	// not run does not count.
+	// Stalled is how long the replica has been disconnected, or behind without flushing anything. Time in which the primary did not run does not
+	// count.
 	Stalled time.Duration
-	// CaughtUp is the Replica.Revision for which the replica has flushed a record that the primary wrote after that
-	// revision's CommitRule had taken effect; 0 = none.
+	// CaughtUp is the Replica.Revision for which the replica has flushed a record that the primary wrote after that revision's CommitRule took
+	// effect, or 0 if there is none.
 	CaughtUp uint64
 }
 
-// ReplicaMarks returns what the node of a running primary should propose. streams are by node id.
+// ReplicaMarks returns the changes of replica status that the node of a running primary should propose. streams is indexed by node id.
 func ReplicaMarks(s *state.State, component, self string, streams map[string]Stream, soleVoter bool) (cmds []state.MarkReplica) {
 	all := s.Replication.At(component)
 	if all.Primary != self || s.Nodes.At(self).Down || all.Deposed || all.Behind {
 		return nil
 	}
-	failed := func(node string) bool { // a standby outlives its agent, so only commits that wait are urgent
+	failed := func(node string) bool { // a replica keeps streaming without its agent, so a down node matters only if commits are waiting
 		return streams[node].Stalled >= ReplicaTimeout || streams[node].Stalled > 0 && s.Nodes.At(node).Down
 	}
-	// With strict, nothing is gained by giving up the last replicas: commits would wait all the same.
+	// A strict server gains nothing by dropping its last in-sync replicas, because commits would still wait.
 	keepsLast := s.PolicyOf(component).Strict && len(slices.DeleteFunc(all.Nodes(state.Sync), failed)) == 0
 	for _, replica := range all.Replicas {
 		mark := state.MarkReplica{Component: component, Node: self, Replica: replica.Node, Base: replica.Revision}
@@ -52,8 +52,8 @@ func ReplicaMarks(s *state.State, component, self string, streams map[string]Str
 	return cmds
 }
 
-// ShouldCatchUp reports whether a replica is of no use yet, although its primary serves. Only then may what keeps it from
-// streaming count against it: a fault of the primary must not cost that its successor.
+// ShouldCatchUp reports whether a replica is not usable yet, although its primary is serving. Only then is a failure to stream blamed on the replica,
+// so that a faulty primary never drops the replica that could replace it.
 func ShouldCatchUp(s *state.State, component, node string) bool {
 	all := s.Replication.At(component)
 	replica, _ := all.Replica(node)
@@ -62,18 +62,19 @@ func ShouldCatchUp(s *state.State, component, node string) bool {
 	return serves && replica.Status == state.Async && !replica.Whole && !replica.Unproven
 }
 
-// awaitsLease reports whether the primary still runs without a lease, as it does while it has no replica. A replica that counted
-// as Sync meanwhile could not be promoted.
+// awaitsLease reports whether the primary still runs without an expiring lease, as it does while it has no replica. Until it has one, a replica must
+// not be marked Sync, because it could not be promoted.
 func awaitsLease(s *state.State, component, self string) bool {
 	key := state.LeaseKeyOf(component)
 	unlimited := s.Leases.At(key).Wanted.Term == state.Unlimited || state.BindingTerm(s, key, self) == state.Unlimited
 	server, _ := ReplicatedServer(s, component)
-	handsOver := server.IsMirror() && (server.Phase == state.Saving || server.Obsolete) // it takes no lease any more, and its successor waits for Sync
+	handsOver := server.IsMirror() && (server.Phase == state.Saving || server.Obsolete) // a mirror that is handing over takes no new lease, and its successor waits for Sync
 	return unlimited && s.PolicyOf(component).FailsOver() && !handsOver
 }
 
-// stranded rolls a deployment back if a database was to leave its server, and nothing can dump it any more.
-func (d *decision) stranded(sys state.System, in state.Intent) bool {
+// rollBackIfStuckInCarrier rolls a deployment back if it moves data out of a database server or mirror that has stopped or failed over, so that the
+// data can no longer be dumped.
+func (d *decision) rollBackIfStuckInCarrier(sys state.System, in state.Intent) bool {
 	if in.Outcome.Final() || sys.Settled == in.Number {
 		return false
 	}
@@ -90,7 +91,7 @@ func (d *decision) stranded(sys state.System, in state.Intent) bool {
 		}
 		if in.Kind != state.KindAuto {
 			d.rollback(in, state.RolledBack, why+": try again while "+source+" is running", state.Fault{})
-		} else if !d.adapt(sys, in) { // which keeps a mirror for them
+		} else if !d.adapt(sys, in) { // adapt tries to keep a mirror for these services
 			d.stuck(sys, in, why+": deploy a model with "+needed)
 		}
 		return true

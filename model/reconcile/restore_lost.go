@@ -9,9 +9,9 @@ import (
 	"github.com/isonomia-mesh/isonomia/model/state"
 )
 
-// lostItsSource rolls a restore back if the holders of its snapshot are down, while the data that it replaces are within reach.
-// Otherwise the service would give up those, and stay down until a holder returns.
-func (d *decision) lostItsSource(sys state.System, in state.Intent) bool {
+// rollBackIfRestoreSourceLost rolls a restore back if all nodes that have its snapshot are down, while the data that it replaces is still reachable.
+// Otherwise the service would give up that data, and stay down until one of those nodes returns.
+func (d *decision) rollBackIfRestoreSourceLost(sys state.System, in state.Intent) bool {
 	if !mayRollBack(sys, in) {
 		return false
 	}
@@ -29,7 +29,7 @@ func (d *decision) lostItsSource(sys state.System, in state.Intent) bool {
 	return false
 }
 
-// hasBegunToLoad reports whether a node may have fetched the snapshot, without being a holder yet.
+// hasBegunToLoad reports whether a node may already have fetched the snapshot to restore, although State does not list it as a holder yet.
 func hasBegunToLoad(s *state.State, component string) bool {
 	system, service, _ := state.SplitCustodyKey(component)
 	return slices.ContainsFunc(s.ServiceInstances(system, service), func(r state.Instance) bool {

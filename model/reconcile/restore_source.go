@@ -12,9 +12,9 @@ import (
 	"github.com/isonomia-mesh/isonomia/model/state"
 )
 
-// This file finds the instance and the snapshot that a person's request means. Its errors are of type *Refusal.
+// This file finds the instance and the snapshot that a user's request refers to. All its errors are of type *Refusal.
 
-// StateInstance returns the instance of the newest generation that has a service's state, whatever its phase.
+// StateInstance returns the current (not obsolete) instance that has a service's managed data, whatever its phase.
 func StateInstance(s *state.State, system, service string) (state.Instance, error) {
 	for _, r := range s.ServiceInstances(system, service) {
 		if !r.Obsolete && r.Managed {
@@ -25,7 +25,7 @@ func StateInstance(s *state.State, system, service string) (state.Instance, erro
 	return state.Instance{}, err
 }
 
-// Custodian returns the instance that has a service's state, and is active or sleeps.
+// Custodian returns the instance that owns a service's managed data, provided that it is active or asleep.
 func Custodian(s *state.State, system, service string) (state.Instance, error) {
 	refusal := &Refusal{Cause: RefusedNotFound, Message: fmt.Sprintf("%s is not deployed in system %s", service, system), Hint: "See isonomia status."}
 	for _, r := range s.ServiceInstances(system, service) {
@@ -33,10 +33,10 @@ func Custodian(s *state.State, system, service string) (state.Instance, error) {
 		case r.IsMirror():
 			return r, NoSnapshotsOfMirror(s, system)
 		case !r.Managed:
-			return r, noManagedState(r)
+			return r, noManagedDataError(r)
 		case r.Obsolete:
 		case s.IsLost(r.CustodyKey()):
-			return r, noCopyLeft(r)
+			return r, dataLostError(r)
 		case r.Phase == state.Active || r.Phase == state.Sleeping:
 			return r, nil
 		default:
@@ -46,7 +46,7 @@ func Custodian(s *state.State, system, service string) (state.Instance, error) {
 	return state.Instance{}, refusal
 }
 
-func noManagedState(r state.Instance) error {
+func noManagedDataError(r state.Instance) error {
 	hint := "Isonomia takes snapshots only of services that have a state block. Add a state block to this service in the model."
 	if volumes := slices.DeleteFunc(r.Spec.Launch.Writes(), path.IsAbs); len(volumes) > 0 {
 		hint = "Name its volumes: " + strings.Join(volumes, ", ") + "."
@@ -54,13 +54,13 @@ func noManagedState(r state.Instance) error {
 	return &Refusal{Message: r.Service + " has no managed state (data that Isonomia snapshots and moves)", Hint: hint}
 }
 
-// NoSnapshotsOfMirror refuses a request that names a system's mirror for a snapshot.
+// NoSnapshotsOfMirror returns the refusal for a request that asks for a snapshot of the mirrored disk itself.
 func NoSnapshotsOfMirror(s *state.State, system string) error {
 	return &Refusal{Cause: RefusedNotFound, Message: state.MirrorService + " is the mirrored disk itself, and has no snapshots of its own",
-		Hint: "Specify one of the volumes or databases on that disk: " + cmp.Or(mirroredServices(s, system), "see isonomia status") + "."}
+		Hint: "Specify one of the volumes or databases on that disk: " + cmp.Or(joinMirroredServiceNames(s, system), "see isonomia status") + "."}
 }
 
-func mirroredServices(s *state.State, system string) string {
+func joinMirroredServiceNames(s *state.State, system string) string {
 	var names []string
 	for _, component := range s.Carried(state.MirrorKey(system)) {
 		_, service, _ := state.SplitCustodyKey(component)
@@ -69,7 +69,7 @@ func mirroredServices(s *state.State, system string) string {
 	return strings.Join(names, ", ")
 }
 
-// KeptSnapshot returns a generation of a component; 0 is the newest.
+// KeptSnapshot returns the component's snapshot with the given number, or the newest for 0.
 func KeptSnapshot(s *state.State, component string, generation uint64) (state.Snapshot, error) {
 	system, service, container := state.SplitCustodyKey(component)
 	if state.IsMirror(component) {
@@ -93,7 +93,7 @@ func KeptSnapshot(s *state.State, component string, generation uint64) (state.Sn
 		Hint: "Available snapshots: " + strings.Join(have, ", ") + "."}
 }
 
-// sourceOfRestore is KeptSnapshot for a restore. A snapshot that failed its verification must be named by its number.
+// sourceOfRestore returns the snapshot that a restore loads. A snapshot that failed its verification is used only if the user gives its number.
 func sourceOfRestore(s *state.State, r state.Instance, generation uint64) (state.Snapshot, error) {
 	snap, err := KeptSnapshot(s, r.CustodyKey(), generation)
 	if err != nil || generation != 0 {
@@ -107,27 +107,27 @@ func sourceOfRestore(s *state.State, r state.Instance, generation uint64) (state
 	}
 	hint := "No snapshot of this service has passed verification. To try this snapshot anyway: " + restoreCommand(snap)
 	if good, ok := s.NewestSnapshot(r.CustodyKey(), func(x state.Snapshot) bool { return !x.Proven.IsZero() }); ok {
-		hint = fmt.Sprintf("The newest verified snapshot is %d, taken at %s: %s", good.Generation, takenAt(good), restoreCommand(good))
+		hint = fmt.Sprintf("The newest verified snapshot is %d, taken at %s: %s", good.Generation, formatSnapshotTime(good), restoreCommand(good))
 	}
 	return snap, &Refusal{Hint: hint,
 		Message: fmt.Sprintf("snapshot %d, the newest of %s, failed its verification: %s", snap.Generation, r.Service, snap.Verification.Reason)}
 }
 
-// sourceOfTakeOver returns the named snapshot, or else the best one. Without one, its error says what there is.
+// sourceOfTakeOver returns the snapshot with the given number, or else the best available one. If none is usable, the error lists the user's options.
 func sourceOfTakeOver(s *state.State, r state.Instance, generation uint64) (state.Snapshot, error) {
 	if generation != 0 || r.IsMirror() {
 		return KeptSnapshot(s, r.CustodyKey(), generation)
 	}
 	copies := s.Copies(r.CustodyKey())
 	if best, _ := copies.Best(func(x state.Copy) bool { return x.Loads() || x.Unlisted }); best.Unlisted {
-		return state.Snapshot{}, &Refusal{Message: fmt.Sprintf("the newest available data of %s is in a backup, taken at %s", r.Service, takenAt(*best.Snapshot)),
+		return state.Snapshot{}, &Refusal{Message: fmt.Sprintf("the newest available data of %s is in a backup, taken at %s", r.Service, formatSnapshotTime(*best.Snapshot)),
 			Hint: fmt.Sprintf("To continue from that backup: %s --take-over --system %s", FromBackupCommand(r.Service, best), r.System)}
 	} else if best.IsStored() {
 		return *s.InStep(best, s.Custody.At(r.CustodyKey()).Node, state.Copy.Loads).Snapshot, nil
 	}
-	snap, err := sourceOfRestore(s, r, 0) // to say what is wrong with the newest
+	snap, err := sourceOfRestore(s, r, 0) // only for its error, which explains why the newest snapshot is unusable
 	if s.IsLost(r.CustodyKey()) && !snap.Bad() && !copies.Reaches(snap.ID) {
-		return snap, noCopyLeft(r)
+		return snap, dataLostError(r)
 	}
 	if len(s.ComponentSnapshots(r.CustodyKey())) == 0 {
 		return snap, &Refusal{Cause: RefusedNotFound, Message: "there is no snapshot of " + r.Service, Hint: "Start the service's node again, because only that node has the data."}
@@ -139,16 +139,16 @@ func sourceOfTakeOver(s *state.State, r state.Instance, generation uint64) (stat
 	return snap, err
 }
 
-func noCopyLeft(r state.Instance) error {
+func dataLostError(r state.Instance) error {
 	return &Refusal{Message: fmt.Sprintf("the data of %s was lost with its node", r.Service),
 		Hint: fmt.Sprintf("Restore a stray snapshot by its number, or restore an exported archive after isonomia snapshots import %s FILE. To start with no data, restore with --empty.", r.Service)}
 }
 
-// needsTarget refuses to restore a running server to the end of its archive, which has the mistake that is to be undone.
-func needsTarget(s *state.State, r state.Instance) error {
+// pointInTimeRequiredError refuses to restore a running server to the end of its WAL archive, which includes the mistake that the user wants to undo.
+func pointInTimeRequiredError(s *state.State, r state.Instance) error {
 	hint := fmt.Sprintf("Specify a point in time: isonomia restore %s --at TIME --system %s.", r.Service, r.System)
 	if asked, ok := s.NewestSnapshot(r.CustodyKey(), func(x state.Snapshot) bool { return x.Kind() == state.SnapshotRegular }); ok {
-		hint += fmt.Sprintf(" The last snapshot that was explicitly requested is %s@%d, taken at %s.", r.Service, asked.Generation, takenAt(asked))
+		hint += fmt.Sprintf(" The last snapshot that was explicitly requested is %s@%d, taken at %s.", r.Service, asked.Generation, formatSnapshotTime(asked))
 	}
 	return &Refusal{Message: fmt.Sprintf("the newest snapshot of %s is its continuous WAL archive, so restoring it would only reproduce the current data", r.Service), Hint: hint}
 }
@@ -157,7 +157,7 @@ func restoreCommand(x state.Snapshot) string {
 	return fmt.Sprintf("isonomia restore %s@%d --system %s", x.Service, x.Generation, x.System)
 }
 
-func takenAt(x state.Snapshot) string { return x.At.UTC().Format(time.RFC3339) }
+func formatSnapshotTime(x state.Snapshot) string { return x.At.UTC().Format(time.RFC3339) }
 
 // FromBackupCommand returns the command that restores a copy of the kind state.CopyBackup.
 func FromBackupCommand(service string, x state.Copy) string {

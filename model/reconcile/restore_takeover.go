@@ -9,13 +9,13 @@ import (
 	"github.com/isonomia-mesh/isonomia/model/state"
 )
 
-// The restore of a state whose node is down, or whose mirror does not mount, is a manual take-over. It promotes a replica if it can.
+// This file plans a manual take-over: the restore of data whose node is down, or whose mirror does not mount. It promotes a replica if it can.
 
-// longestOutwait is the longest term of a lease that a request waits for.
-const longestOutwait = 5 * time.Minute
+// maxLeaseWait is the longest lease term for whose expiry a take-over request waits. With a longer term the request is refused.
+const maxLeaseWait = 5 * time.Minute
 
-// strandedOn returns the node on which the newest data of r are out of reach: it has custody, or the only copies of the
-// snapshot that has. The node is down, unless the data are on a mirror that does not mount.
+// strandedOn reports whether r's newest data is unreachable, and on which node: the data's owner (custody), or the only holder of the snapshot that
+// has custody. That node is down, unless the data is on a mirror that does not mount.
 func strandedOn(s *state.State, r state.Instance) (holder state.Node, stranded bool) {
 	c := s.Custody.At(r.CustodyKey())
 	if s.IsLost(r.CustodyKey()) {
@@ -26,19 +26,19 @@ func strandedOn(s *state.State, r state.Instance) (holder state.Node, stranded b
 	return holder, holder.Down && !onItsWay || isUnmountable(s, r)
 }
 
-// isUnmountable reports whether r is a mirror that does not mount, or still has its data on one.
+// isUnmountable reports whether r is a mirror that does not mount, or has its data on such a mirror.
 func isUnmountable(s *state.State, r state.Instance) bool {
 	c := s.Custody.At(r.CustodyKey())
 	return c.Node != "" && state.IsUnmountable(s, cmp.Or(c.Carrier, r.CustodyKey()))
 }
 
-// planWithoutMirror lets a state go on from a snapshot because its mirror does not mount on a node that is up.
+// planWithoutMirror plans to continue a service from a snapshot, because its mirror does not mount although the mirror's node is up.
 func planWithoutMirror(s *state.State, r state.Instance, holder state.Node, req RestoreRequest) (p RestorePlan, err error) {
 	mirror := state.MirrorKey(r.System)
 	if other := state.UntriedCopy(s, mirror); other != "" && req.Generation == 0 {
 		return p, &Refusal{Message: fmt.Sprintf("the mirror cannot be mounted on %s, but %s has another copy", holder.Name, s.NodeName(other)),
 			Hint: fmt.Sprintf("Try that copy first: isonomia promote %s --to %s --system %s. To continue from snapshots instead, specify a snapshot for each of %s: isonomia restore SERVICE@NUMBER --take-over --system %[3]s.",
-				state.MirrorService, s.NodeName(other), r.System, mirroredServices(s, r.System))}
+				state.MirrorService, s.NodeName(other), r.System, joinMirroredServiceNames(s, r.System))}
 	}
 	p = RestorePlan{Method: RestoreByTakeOver, Instance: r, Present: LeftOnHolder, Holder: holder}
 	if p.Source, err = sourceOfTakeOver(s, r, req.Generation); err != nil {
@@ -48,14 +48,14 @@ func planWithoutMirror(s *state.State, r state.Instance, holder state.Node, req 
 	switch {
 	case !req.TakeOver:
 		return p, &Refusal{Message: fmt.Sprintf("the data of %s is on the mirror, which cannot be mounted on %s", req.Service, holder.Name),
-			Hint: fmt.Sprintf("To continue from snapshot %d, taken at %s, without the data that was written since, add --take-over.", p.Source.Generation, takenAt(p.Source))}
+			Hint: fmt.Sprintf("To continue from snapshot %d, taken at %s, without the data that was written since, add --take-over.", p.Source.Generation, formatSnapshotTime(p.Source))}
 	case !state.HeldByOther(s, p.Source, ""):
-		return p, p.snapshotOutOfReach()
+		return p, p.snapshotUnreachableError()
 	}
 	return p, nil
 }
 
-// IsStranded reports whether the data of r are out of reach with their node, so that only a take-over lets it go on.
+// IsStranded reports whether r's data is unreachable on its node, so that the service can only continue through a take-over.
 func IsStranded(s *state.State, r state.Instance) bool {
 	if !r.Managed || r.Obsolete {
 		return false
@@ -73,14 +73,14 @@ func planTakeOver(s *state.State, r state.Instance, holder state.Node, req Resto
 	if carrier := held.Carrier; held.Server() != "" || followsMirror {
 		return planForCarrier(s, carrier, holder, req)
 	}
-	if heir := state.Heir(s, held.Carrier); heir.HasAll() && !s.Nodes.At(heir.Node).Down { // the load would wait for its promotion
+	if heir := state.Heir(s, held.Carrier); heir.HasAll() && !s.Nodes.At(heir.Node).Down { // loading a snapshot would have to wait for the mirror's promotion anyway
 		return p, &Refusal{Message: fmt.Sprintf("%s is down, but the mirror on %s has all writes of %s", holder.Name, s.NodeName(heir.Node), r.Service),
 			Hint: fmt.Sprintf("To continue from the mirror: isonomia restore --take-over --system %s. You can restore a snapshot afterwards.", r.System)}
 	}
 	p = RestorePlan{Method: RestoreByTakeOver, Instance: r, Present: LeftOnHolder, Holder: holder, Heir: state.Heir(s, r.CustodyKey())}
 	if s.IsLost(r.CustodyKey()) {
 		p.Present = LostAlready
-		req.TakeOver = true // there is nothing to give up
+		req.TakeOver = true // no consent is needed, because the data is already lost
 	}
 	if p.Heir.Node != "" && req.Generation == 0 {
 		p.Method, p.Node = RestoreByPromotion, p.Heir.Node
@@ -93,7 +93,7 @@ func planTakeOver(s *state.State, r state.Instance, holder state.Node, req Resto
 	return p, p.checkTakeOver(s, req)
 }
 
-// planForCarrier turns the take-over of a carried database into that of its server.
+// planForCarrier turns the take-over of a database or mirrored volume into the take-over of the server or mirror that stores it (its carrier).
 func planForCarrier(s *state.State, carrier string, holder state.Node, req RestoreRequest) (RestorePlan, error) {
 	_, server, _ := state.SplitCustodyKey(carrier)
 	if req.Generation != 0 || !req.TakeOver && !state.IsMirror(carrier) {
@@ -108,16 +108,16 @@ func (p RestorePlan) checkTakeOver(s *state.State, req RestoreRequest) error {
 	switch snap := p.Source; {
 	case !req.TakeOver:
 		return &Refusal{Message: fmt.Sprintf("the data of %s is on %s, which is down", req.Service, p.Holder.Name),
-			Hint: fmt.Sprintf("To continue on another node from snapshot %d, taken at %s, without the data that %s wrote since, add --take-over.", snap.Generation, takenAt(snap), p.Holder.Name)}
+			Hint: fmt.Sprintf("To continue on another node from snapshot %d, taken at %s, without the data that %s wrote since, add --take-over.", snap.Generation, formatSnapshotTime(snap), p.Holder.Name)}
 	case !p.Holder.Fenced:
-		return p.notFenced()
+		return p.notFencedError()
 	case !state.HeldByOther(s, snap, p.Holder.ID):
-		return p.snapshotOutOfReach()
+		return p.snapshotUnreachableError()
 	}
 	return nil
 }
 
-func (p RestorePlan) snapshotOutOfReach() error {
+func (p RestorePlan) snapshotUnreachableError() error {
 	return &Refusal{Cause: RefusedNotFound, Message: fmt.Sprintf("no node that is up has snapshot %d of %s", p.Source.Generation, p.Instance.Service),
 		Hint: "See isonomia snapshots " + p.Instance.Service + "."}
 }
@@ -132,8 +132,8 @@ func (p RestorePlan) checkPromotion(s *state.State, req RestoreRequest) error {
 	case node.Down && p.Instance.IsMirror():
 		return &Refusal{Message: fmt.Sprintf("%s is down, and so is %s, which has the other copy of the mirror", p.Holder.Name, node.Name),
 			Hint: fmt.Sprintf("Start one of the two nodes. To continue without the newest writes, specify a snapshot for each of %s: isonomia restore SERVICE@NUMBER --take-over --system %s.",
-				mirroredServices(s, req.System), req.System)}
-	case node.Down: // a snapshot would give up commits that two machines may still have
+				joinMirroredServiceNames(s, req.System), req.System)}
+	case node.Down: // do not fall back to a snapshot: both down nodes may still have newer commits
 		return &Refusal{Message: fmt.Sprintf("%s is down, and so is %s, which has the replica of %s", p.Holder.Name, node.Name, req.Service),
 			Hint: fmt.Sprintf("Start one of the two nodes. To continue without the newest commits, specify a snapshot: isonomia restore %s@NUMBER --take-over --system %s.", req.Service, req.System)}
 	case !req.TakeOver:
@@ -144,23 +144,23 @@ func (p RestorePlan) checkPromotion(s *state.State, req RestoreRequest) error {
 		return &Refusal{Message: fmt.Sprintf("the primary of %s is on %s, which is down", req.Service, p.Holder.Name),
 			Hint: fmt.Sprintf("To promote the replica on %s, add --take-over: %s.", node.Name, loss)}
 	case !p.Holder.Fenced:
-		return p.notFenced()
+		return p.notFencedError()
 	}
 	return nil
 }
 
-func (p RestorePlan) notFenced() error {
+func (p RestorePlan) notFencedError() error {
 	return &Refusal{Message: fmt.Sprintf("%s may still be running on %s, because that node has only just gone down", p.Instance.Service, p.Holder.Name),
 		Hint: fmt.Sprintf("Try again when the node has been marked down for %v.", FenceAfter)}
 }
 
-// LeaseWait says what the lease of a fenced node means for a take-over or a promotion.
+// LeaseWait says whether a take-over or promotion must wait for the lease of a fenced node to expire.
 type LeaseWait struct {
-	Term   time.Duration // of the lease that must be waited out; 0 = none
-	MayRun bool          // the lease has no end, or is not waited for
+	Term   time.Duration // the term of the lease to wait for, or 0 if there is no wait
+	MayRun bool          // the old instance may still run: its lease never ends, or the user forced the request
 }
 
-// Lease returns what a take-over or a promotion still waits for in s, which may be newer than the plan.
+// Lease returns the lease for which a take-over or promotion must still wait in s, which may be newer than the plan.
 func (p RestorePlan) Lease(s *state.State, force bool) (LeaseWait, error) {
 	r, now := p.Instance, s.Nodes.At(p.Holder.ID)
 	switch term := state.BindingTerm(s, r.LeaseKey(), p.Holder.ID); {
@@ -171,7 +171,7 @@ func (p RestorePlan) Lease(s *state.State, force bool) (LeaseWait, error) {
 			Hint: "See isonomia status --system " + r.System + "."}
 	case term == 0 || term == state.Unlimited || force:
 		return LeaseWait{MayRun: term > 0}, nil
-	case term > longestOutwait:
+	case term > maxLeaseWait:
 		return LeaseWait{}, &Refusal{Message: fmt.Sprintf("%s may still be running on %s: the service's lease allows it to keep running for %v after the cluster has declared that node dead", r.Service, p.Holder.Name, term),
 			Hint: "Wait until the lease has expired. Or make sure that the machine is off, and add --force."}
 	default:
@@ -179,7 +179,7 @@ func (p RestorePlan) Lease(s *state.State, force bool) (LeaseWait, error) {
 	}
 }
 
-// TakeOver returns the command of a restore by take-over. exact forbids a fall-back to another snapshot.
+// TakeOver returns the command for a restore by take-over. If exact is true, the cluster may not fall back to another snapshot.
 func (p RestorePlan) TakeOver(s *state.State, lease LeaseWait, exact bool, now time.Time) state.TakeOver {
 	r := p.Instance
 	cmd := state.TakeOver{System: r.System, Service: r.Service, Container: r.Container, Node: p.Holder.ID, Epoch: p.Holder.Epoch,
@@ -195,7 +195,7 @@ func (p RestorePlan) Promote(lease LeaseWait) state.Promote {
 	return state.Promote{Component: p.Instance.CustodyKey(), Node: p.Heir.Node, Base: p.Heir.Revision, Unproven: p.Heir.Unproven, Forced: lease.MayRun}
 }
 
-// After returns a copy of s with the custody that a take-over or a promotion brings about, for forecasts.
+// After returns a copy of s with the data ownership (custody) that the take-over or promotion would produce. It is used for forecasts.
 func (p RestorePlan) After(s *state.State) *state.State {
 	if p.Method == RestoreByPromotion {
 		return s.WithPrimary(p.Instance.CustodyKey(), p.Heir.Node)

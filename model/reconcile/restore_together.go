@@ -9,11 +9,12 @@ import (
 	"github.com/isonomia-mesh/isonomia/model/state"
 )
 
-// Several stores of an application are restored from one moment and by one deployment. So all go back, or none does.
+// This file restores several volumes and databases of an application from the same moment, in one deployment, so that either all are restored or none
+// is.
 
-// RestoreMates returns those of the requests in with that go into one deployment with first, after first itself.
+// RestoreMates returns first, followed by those requests in with that can be restored in the same deployment.
 func RestoreMates(s *state.State, first RestoreRequest, with []RestoreRequest) []RestoreRequest {
-	isDeployed := func(req RestoreRequest) bool { // a sleeping service gets its data without waking
+	isDeployed := func(req RestoreRequest) bool { // a sleeping service is restored in place, without a deployment
 		r, err := StateInstance(s, req.System, req.Service)
 		return err == nil && r.HasSnapshots() && r.Server() == "" && (r.Phase != state.Sleeping || needsDeployment(s, r))
 	}
@@ -31,17 +32,17 @@ func RestoreMates(s *state.State, first RestoreRequest, with []RestoreRequest) [
 	return all
 }
 
-// AtOneMoment gives numbers to those of some RestoreMates that have none: of the cut of the first one's snapshot if that is named,
-// and else of the newest cut. A store that is in no cut keeps 0. Its error is a *Refusal.
+// AtOneMoment fills in the missing snapshot numbers of a result of RestoreMates. It uses the snapshot group (cut) of the first request's snapshot if
+// that has a number, and otherwise the newest group. A service that is in no group keeps 0. Its error is a *Refusal.
 func AtOneMoment(s *state.State, all []RestoreRequest) ([]RestoreRequest, error) {
 	isOpen := func(req RestoreRequest) bool { return req.Generation == 0 }
 	if len(all) == 1 || !slices.ContainsFunc(all, isOpen) {
 		return all, nil
 	}
-	chosen := newestCut(s, all)
+	chosen := newestSnapshotGroup(s, all)
 	if !isOpen(all[0]) {
 		var err error
-		if chosen, err = namedCut(s, all); err != nil {
+		if chosen, err = snapshotGroupOfFirstRequest(s, all); err != nil {
 			return nil, err
 		}
 	}
@@ -55,11 +56,11 @@ func AtOneMoment(s *state.State, all []RestoreRequest) ([]RestoreRequest, error)
 }
 
 func componentOf(s *state.State, req RestoreRequest) string {
-	r, _ := StateInstance(s, req.System, req.Service) // RestoreMates has found it
+	r, _ := StateInstance(s, req.System, req.Service) // cannot fail: RestoreMates has found this instance
 	return r.CustodyKey()
 }
 
-func newestCut(s *state.State, all []RestoreRequest) []state.Snapshot {
+func newestSnapshotGroup(s *state.State, all []RestoreRequest) []state.Snapshot {
 	var first []state.Snapshot
 	for _, req := range all {
 		_, _, isOfFormerName := FormerSource(s, req)
@@ -70,7 +71,7 @@ func newestCut(s *state.State, all []RestoreRequest) []state.Snapshot {
 	return slices.DeleteFunc(plan.OfOneMoment(s, first), func(x state.Snapshot) bool { return x.Cut.At.IsZero() })
 }
 
-func namedCut(s *state.State, all []RestoreRequest) ([]state.Snapshot, error) {
+func snapshotGroupOfFirstRequest(s *state.State, all []RestoreRequest) ([]state.Snapshot, error) {
 	named, err := KeptSnapshot(s, componentOf(s, all[0]), all[0].Generation)
 	if err != nil {
 		return nil, err
@@ -94,7 +95,7 @@ func namedCut(s *state.State, all []RestoreRequest) ([]state.Snapshot, error) {
 	return whole, nil
 }
 
-// Disagreement says how the stores of an application may disagree once some have got these snapshots; "" if they will not.
+// Disagreement returns a warning if restoring these snapshots may leave an application's volumes and databases inconsistent with each other, or "".
 func Disagreement(s *state.State, sources []state.Snapshot) string {
 	ids := map[string]string{}
 	var components, stay []string
@@ -112,7 +113,7 @@ func Disagreement(s *state.State, sources []state.Snapshot) string {
 	if len(stay) > 0 {
 		return fmt.Sprintf("the data of %s is not restored together with the data of %s, so database rows may refer to files that do not exist", strings.Join(stay, ", "), restored)
 	}
-	isFromElsewhere := func(x state.Snapshot) bool { return !x.Kind().ServesTakeOver() } // its moment is not known
+	isFromElsewhere := func(x state.Snapshot) bool { return !x.Kind().ServesTakeOver() } // an imported or stray snapshot's moment is unknown
 	if len(sources) == 1 || slices.ContainsFunc(sources, isFromElsewhere) || wereReplacedTogether(s, sources) {
 		return ""
 	}
@@ -122,7 +123,8 @@ func Disagreement(s *state.State, sources []state.Snapshot) string {
 	return fmt.Sprintf("the snapshots of %s were not taken at the same moment, so database rows may refer to files that do not exist", restored)
 }
 
-// wereReplacedTogether reports whether one restore has replaced the data of all these snapshots. Nothing ran on any by then.
+// wereReplacedTogether reports whether a single restore replaced the data of all these snapshots. They are then consistent, because all programs had
+// stopped.
 func wereReplacedTogether(s *state.State, snaps []state.Snapshot) bool {
 	restores := map[uint64]bool{}
 	for _, x := range snaps {
@@ -135,8 +137,8 @@ func wereReplacedTogether(s *state.State, snaps []state.Snapshot) bool {
 	return len(restores) == 1
 }
 
-// RunsOnDataToGo reports whether another store of r's application is still in use, though a restore is about to replace it. Its
-// programs would write to r's restored data about files that then vanish.
+// RunsOnDataToGo reports whether another volume or database of r's system is still in use, although a restore is about to replace it. If r started
+// now, programs could record files in r's restored data that then disappear.
 func RunsOnDataToGo(s *state.State, r state.InstanceSpec) bool {
 	for other := range s.SystemRefs(r.System) {
 		isStopping := other.Obsolete && other.Managed && other.Phase.Alive() && !s.Nodes.At(other.Node).Down

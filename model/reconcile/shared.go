@@ -6,14 +6,14 @@ import (
 	"github.com/isonomia-mesh/isonomia/model/state"
 )
 
-// Serves reports whether an instance may get the connections for its service. The process of a lost instance may still run,
-// and without a quorum State cannot learn that it does.
+// Serves reports whether an instance may be sent its service's connections. That includes a lost instance, because its process may still run, which
+// State cannot record without a quorum.
 func Serves(r state.Instance) bool {
 	mayRun := (r.Phase == state.Lost || r.ServedIn != 0) && !r.Obsolete && r.Halted == "" || r.IsDisplaced() && !r.Exclusive
 	return r.Answers() || mayRun
 }
 
-// ServesShared reports whether an instance may get the connections of its shared port of that name.
+// ServesShared reports whether an instance may be sent the connections of its shared port with the given name.
 func ServesShared(r state.Instance, port string) bool {
 	_, has := r.Spec.Ports[port]
 	return has && r.Spec.Scopes[port] == state.PortShared && Serves(r)
@@ -31,14 +31,14 @@ func Upstreams(s *state.State, port state.Reservation) []state.Instance {
 	return all
 }
 
-// Expected reports whether the connections of a shared port should wait for an instance. They are refused if the
-// service was stopped, or has failed for good.
+// Expected reports whether connections to a shared port should wait for an instance. They are refused instead if the service was stopped, or has
+// failed permanently.
 func Expected(s *state.State, port state.Reservation) bool {
 	return slices.ContainsFunc(s.ServiceInstances(port.System, port.Service), func(r state.Instance) bool { return keepsAddress(s, r) })
 }
 
-// Relays reports whether a node passes the connections of a shared or former port to other nodes. It also does while a Floating
-// instance leaves it, or is being prepared on it: the relay is then the last target of the address.
+// Relays reports whether a node forwards the connections of a shared or former port to other nodes. It also does so while a Floating instance is
+// leaving the node or is being prepared on it; the relay is then the address's last fallback.
 func Relays(s *state.State, node string, port state.Reservation) bool {
 	if !s.Nodes.At(node).Accepts(port.System) {
 		return false
@@ -59,14 +59,14 @@ func Relays(s *state.State, node string, port state.Reservation) bool {
 			return false
 		}
 	}
-	if leaves && arrives { // replaced in place: two such nodes could pass a connection back and forth
+	if leaves && arrives { // the instance is replaced on this node: two such nodes could forward a connection in a loop
 		return false
 	}
 	return slices.ContainsFunc(Upstreams(s, port), func(r state.Instance) bool { return r.Node != node })
 }
 
-// TakenOver reports whether an exclusive service was taken from a node that could not be told. Its process may still
-// run there, and must lose its clients.
+// TakenOver reports whether an exclusive service was moved away from an unreachable node. Its process may still run there, so its clients must be
+// disconnected.
 func TakenOver(s *state.State, was state.InstanceSpec) bool {
 	if !was.Exclusive || s.IsMember(was.Node) && !s.Nodes.At(was.Node).Down {
 		return false

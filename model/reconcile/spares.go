@@ -8,12 +8,11 @@ import (
 	"github.com/isonomia-mesh/isonomia/model/state"
 )
 
-// BlipPatience is how long a node must have been down before healthy instances are replaced to give them the new
-// address of a dependency.
+// BlipPatience is how long a node must have been down before healthy instances are restarted to give them the new address of a dependency.
 const BlipPatience = 10 * time.Second
 
-// justDown returns the nodes that have been down for less than BlipPatience, or are heard again.
-func (d *decision) justDown() (ids []string) {
+// recentlyDownNodes returns the down nodes that have been down for less than BlipPatience, or that answer again.
+func (d *decision) recentlyDownNodes() (ids []string) {
 	for id, n := range d.s.Nodes.All() {
 		if !n.Down || n.Off || n.Left || n.Removed || d.s.Version < 6 {
 			continue
@@ -33,9 +32,9 @@ func (d *decision) justDown() (ids []string) {
 	return ids
 }
 
-// homecomings returns the adaptations for the nodes that cmds mark up. They go into the log first: a node that is up
-// ends the instances that are not wanted.
-func (d *decision) homecomings(cmds []state.Command) []state.Command {
+// proposeForReturningNodes returns the adaptations for the nodes that cmds mark as up. They must be logged before cmds, because a node that is up
+// stops the instances that State does not want there.
+func (d *decision) proposeForReturningNodes(cmds []state.Command) []state.Command {
 	var back []string
 	systems := map[string]bool{}
 	for _, cmd := range cmds {
@@ -53,7 +52,7 @@ func (d *decision) homecomings(cmds []state.Command) []state.Command {
 	then := plan.WithNodes(d.s, func(n state.Node) state.Node { n.Down, n.Fenced, n.Off = false, false, false; return n }, back...)
 	for _, name := range state.SortedKeys(systems) {
 		in, _ := d.s.Intent(name, d.s.Systems.At(name).Intent)
-		if p, diags := d.v.Memory.Repair(d.v.parser(), then, in, d.justDown()); !diags.HasErrors() && !p.Empty() {
+		if p, diags := d.v.Memory.Repair(d.v.parser(), then, in, d.recentlyDownNodes()); !diags.HasErrors() && !p.Empty() {
 			d.proposeAdaptation(in, p)
 		}
 	}
@@ -61,7 +60,7 @@ func (d *decision) homecomings(cmds []state.Command) []state.Command {
 }
 
 func (d *decision) proposeAdaptation(in state.Intent, p plan.Plan) {
-	d.v.Memory = d.v.Memory.After(p)                                  // the next system finds less
-	d.propose(p, plan.Draft{Kind: state.KindAdapt, Intent: in.Number, // the intent has its source and packages already
+	d.v.Memory = d.v.Memory.After(p)                                  // subtract the memory that p uses before the next system is planned
+	d.propose(p, plan.Draft{Kind: state.KindAdapt, Intent: in.Number, // no source or packages: the intent already has them
 		By: "isonomia", Why: cmp.Or(causes(p.Changes), "its reservations changed"), Origin: in.Origin})
 }

@@ -6,7 +6,7 @@ import (
 	"github.com/isonomia-mesh/isonomia/model/state"
 )
 
-// ReplicatedServer returns the instance whose settings and address the standbys of a component go by: the primary that runs, or else
+// ReplicatedServer returns the instance from which a component's replicas take their settings and the primary's address: the running primary, or else
 // the next one. runs is false if the server is stopped or not deployed.
 func ReplicatedServer(s *state.State, component string) (server state.Instance, runs bool) {
 	system, service, _ := state.SplitCustodyKey(component)
@@ -26,27 +26,29 @@ func ReplicatedServer(s *state.State, component string) (server state.Instance, 
 		}
 		runs = runs || r.RunsServer(component)
 	}
-	if server.Reloading != nil { // a standby must not start with a value that the primary may refuse
+	if server.Reloading != nil { // a replica must not start with a new setting that the primary may still reject
 		server.Spec.Settings = server.Reloading.Accepted
 	}
 	return server, runs
 }
 
-// MayFollow reports whether a node may use its data for a replica. It may not while the custody could come to them in another way.
+// MayFollow reports whether a node may turn its copy of the data into a replica. It may not if that copy is, or could again become, the authoritative
+// one.
 func MayFollow(s *state.State, component, node string) bool {
 	held := s.Custody.At(component)
 	return held.Node != "" && held.Node != node && held.From != node && held.Attempt.From != node
 }
 
-// MaySwitchOver reports whether a server that moves to a node could do so by a switchover: it runs elsewhere, and keeps its data.
+// MaySwitchOver reports whether a server can move to a node by a switchover: its primary is active on another node, and its data is not being
+// replaced.
 func MaySwitchOver(s *state.State, component, to string) bool {
 	held := s.Custody.At(component)
 	server, _ := ReplicatedServer(s, component)
 	return MayFollow(s, component, to) && held.Wanted == "" && held.Next == "" && server.Node == held.Node && server.Phase == state.Active
 }
 
-// ReplicaMayBeNewest reports whether a replica's data may have commits that are nowhere else. That is so if the server has gone
-// on without them: from a snapshot in a take-over, or from nothing.
+// ReplicaMayBeNewest reports whether a replica may have commits that exist nowhere else. That is the case if the server has continued without them,
+// either from a snapshot in a take-over or with no data.
 func ReplicaMayBeNewest(s *state.State, component, lineage string) bool {
 	timeline := s.Custody.At(component).Timeline
 	_, continued := s.Copies(component).Best(func(x state.Copy) bool {
@@ -56,13 +58,13 @@ func ReplicaMayBeNewest(s *state.State, component, lineage string) bool {
 	return !continued || s.IsLost(component) || RestoresUnsaved(s, component)
 }
 
-// RestoresUnsaved reports whether a server is returning to a snapshot although no node that is up has a final one of its primary.
+// RestoresUnsaved reports whether a server is being restored from a snapshot although no live node has a final snapshot of its former primary.
 func RestoresUnsaved(s *state.State, component string) bool {
 	held := s.Custody.At(component)
 	last, saved := s.NewestSnapshot(component, func(x state.Snapshot) bool { return x.Timeline != held.Timeline && x.Kind().ServesTakeOver() })
 	return held.Snapshot != "" && held.From == "" && (!saved || last.IsChain() || !state.HeldByOther(s, last, ""))
 }
 
-// FormerPrimaryGrace is how long a server has for its shutdown once it has lost its lease or its instance. If it hangs, so do the
-// clients on its own node, until it is killed.
+// FormerPrimaryGrace is how long a primary may take to shut down after losing its lease or its instance, before it is killed. While it hangs, the
+// clients on its own node hang too.
 const FormerPrimaryGrace = 15 * time.Second

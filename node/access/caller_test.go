@@ -22,16 +22,12 @@ func TestAgentWithoutRootRefusesItsServices(t *testing.T) {
 		defer syscall.Seteuid(0)
 	}
 	pair, err := syscall.Socketpair(syscall.AF_UNIX, syscall.SOCK_STREAM|syscall.SOCK_CLOEXEC, 0)
-	if err != nil {
-		t.Fatal(err)
-	}
+	testkit.Check(t, err)
 	defer syscall.Close(pair[1])
 	file := os.NewFile(uintptr(pair[0]), "socket")
 	defer file.Close()
 	conn, err := net.FileConn(file)
-	if err != nil {
-		t.Fatal(err)
-	}
+	testkit.Check(t, err)
 	defer conn.Close()
 	for keeper, isService := range map[int]bool{os.Getppid(): true, os.Getpid(): false} {
 		by := callerOf(OnSocket(func() int { return keeper })(t.Context(), conn))

@@ -15,8 +15,6 @@ import (
 	"testing"
 	"time"
 
-	"golang.org/x/sys/unix"
-
 	"github.com/isonomia-mesh/isonomia/internal/durable"
 	"github.com/isonomia-mesh/isonomia/internal/testkit"
 	"github.com/isonomia-mesh/isonomia/internal/testkit/soak"
@@ -83,14 +81,7 @@ func builds(t *testing.T, b *Builder, req api.BuildRequest) map[string]string {
 // refuse defines for a script what must not be possible.
 const refuse = `no() { if "$@" 2>/dev/null; then echo "possible: $*"; exit 9; fi; }; `
 
-func contains(t *testing.T, got string, want ...string) {
-	t.Helper()
-	for _, w := range want {
-		if !strings.Contains(got, w) {
-			t.Errorf("%q is not in %q", w, got)
-		}
-	}
-}
+var contains = testkit.Contains
 
 func TestBuildMakesAPackage(t *testing.T) {
 	inEachIsolation(t, func(t *testing.T, b *Builder) {
@@ -182,12 +173,7 @@ func TestBuildThatFillsTheDisk(t *testing.T) {
 // A disk that really is full: a small tmpfs as the data directory.
 func TestBuildOnASmallDisk(t *testing.T) {
 	t.Parallel()
-	testkit.NeedNamespaces(t)
-	dir := testkit.OpenDir(t)
-	if err := unix.Mount("tmpfs", dir, "tmpfs", 0, "size=24m,mode=0755"); err != nil {
-		t.Fatal(err)
-	}
-	t.Cleanup(func() { _ = unix.Unmount(dir, unix.MNT_DETACH) })
+	dir := testkit.MountTmpfs(t, testkit.OpenDir(t), "size=24m,mode=0755")
 	b := newBuilder(t, dir)
 	src := treetest.Put(t, b.cfg.Store, map[string]string{"f": ""})
 	contains(t, fails(t, b, sh(src, `true`)), "nearly full", "256 MiB must stay free")

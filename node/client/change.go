@@ -14,34 +14,35 @@ import (
 )
 
 const (
-	// defaultReplans lets 16 new systems be deployed at once. They all plan the same free ports, and one of them wins each round.
+	// defaultReplans is enough to deploy 16 new systems at once: they all plan the same free ports, and only one wins each round.
 	defaultReplans = 15
-	// minProposalTimeout is the time that a proposal has, however short Change.ProposalTimeout is.
+	// minProposalTimeout is the lower bound for Change.ProposalTimeout.
 	minProposalTimeout = time.Minute
 )
 
 var errProposalTimeout = errors.New("timeout")
 
-// Change is something to do to a system. Client.Upload makes one that deploys a model; for other kinds, fill in Request.
+// Change is a requested change to a system, such as a deploy or rollback. Client.Upload returns a Change for a deploy; for other kinds, fill in
+// Request.
 type Change struct {
 	Request  api.PlanRequest
-	Why      string   // for the history
-	Warnings []string // are added to each plan
-	// Secrets are set once the plan is approved, unless they have these values already. Plan sets none. A deploy that fails takes them back.
+	Why      string   // a reason to record in the system's history
+	Warnings []string // added to the warnings of each plan
+	// Secrets are set once the plan is approved, unless they already have these values. Client.Plan sets none. A failed deploy reverts them.
 	Secrets map[string]string
-	// Replace lets a deploy stop api.Plan.Strangers.
+	// Replace allows a deploy to stop the unrelated running services that api.Plan.Strangers lists.
 	Replace bool
-	// UpdatesProject says that Request.Project may differ from the stored one. If it does, it is sent even if the plan is empty.
+	// UpdatesProject means that Request.Project may differ from the project stored in the cluster. If it does, it is sent even if the plan is empty.
 	UpdatesProject bool
-	// DeleteState has an undeploy delete the services' data once they have stopped.
+	// DeleteState makes an undeploy delete the services' data once they have stopped.
 	DeleteState bool
-	// Approve, if set, sees each plan that is not empty, and refuses it with an error. Only the approved plan can be
-	// applied. Approve may set Replace.
+	// Approve, if set, is called with each non-empty plan, and rejects it by returning an error. Only an approved plan is applied. Approve may set
+	// Replace.
 	Approve func(api.Plan) error
-	// Replans is how often to plan again because somebody else deployed meanwhile. 0 means 15, negative never.
+	// Replans is how many times to plan again if somebody else deploys in the meantime. 0 means 15, and a negative value means never.
 	Replans int
-	// ProposalTimeout limits the time from approval to acceptance, in which nodes copy packages, to no less than a
-	// minute. 0 means no limit.
+	// ProposalTimeout limits the time from approval until the cluster accepts the change, during which nodes copy packages. Values under a minute
+	// count as a minute; 0 means no limit.
 	ProposalTimeout time.Duration
 }
 
@@ -49,23 +50,23 @@ type Change struct {
 type Deployment struct {
 	api.DeployReply
 	Kind string
-	// Plan is what was approved.
+	// Plan is the plan that was approved.
 	Plan api.Plan
-	// Finished says that nothing was changed and nothing is under way.
+	// Finished is true if nothing changed and no deployment is in progress, so there is nothing to watch.
 	Finished bool
-	// Services are the only ones that Watch waits for, after a restart, stop, start, scale or run.
+	// Services, if set, are the only services that Watch waits for. Submit sets them for a restart, stop, start, scale or run.
 	Services []string
-	// Until, if set, ends Watch at the first event for which it is true. The cluster retries a stuck change for ever.
+	// Until, if set, ends Watch at the first event for which it returns true. That is useful because the cluster retries a stuck change forever.
 	Until func(api.WatchEvent) bool
-	// UpdatesProject says that the change has brought another Compose project than the stored one.
+	// UpdatesProject is true if the change replaced the Compose project stored in the cluster with a different one.
 	UpdatesProject bool
 
-	garbage  api.GCRequest // the states to delete
-	deletion *api.Sequence // the undeploy and the deletion, once they are sent
-	output   logPlaces     // of a run
+	gcRequest api.GCRequest // the services whose data to delete
+	deletion  *api.Sequence // the undeploy followed by the deletion, once they have been sent
+	output    logCursor     // how much of a job's output has been passed on
 }
 
-// Close releases the connection that a change with DeleteState holds. The cluster goes on.
+// Close releases the connection that a change with DeleteState holds. The change itself continues in the cluster.
 func (d *Deployment) Close() {
 	if d.deletion != nil {
 		d.deletion.Close()
@@ -78,8 +79,8 @@ func (c *Client) Plan(ctx context.Context, ch *Change) (api.Plan, error) {
 	return plan, err
 }
 
-// Apply makes a change and waits until it works: it calls Submit, Watch and Finish. The reply is valid once the change
-// was accepted, also with an error.
+// Apply makes a change and waits for its result, by calling Submit, Watch and Finish. Once the change was accepted, the reply is valid even with an
+// error.
 func (c *Client) Apply(ctx context.Context, ch *Change) (api.DeployReply, error) {
 	d, err := c.Submit(ctx, ch)
 	if err != nil {
@@ -95,11 +96,11 @@ func (c *Client) Apply(ctx context.Context, ch *Change) (api.DeployReply, error)
 	return d.DeployReply, err
 }
 
-// Submit plans a change, has it approved, and returns when the cluster has accepted it. The change is made only once,
-// even if it is sent again because a reply was lost. The caller closes the Deployment.
+// Submit plans a change, asks for approval, and returns once the cluster has accepted it. The change is made only once, even if a lost reply causes
+// it to be sent again. The caller must close the Deployment.
 func (c *Client) Submit(ctx context.Context, ch *Change) (*Deployment, error) {
 	d := &Deployment{Kind: cmp.Or(ch.Request.Kind, api.KindDeploy)}
-	err := c.findGarbage(ctx, ch, d)
+	err := c.prepareDataDeletion(ctx, ch, d)
 	if err == nil {
 		err = c.propose(ctx, ch, d)
 	}
@@ -114,7 +115,7 @@ func (c *Client) Submit(ctx context.Context, ch *Change) (*Deployment, error) {
 	case api.KindStop:
 		d.Services = slices.Concat(ch.Request.Services, ch.Others(d.Plan))
 	}
-	d.Finished = d.Unchanged && (d.Intent == 0 || d.deletion == nil && (d.Plan.Settled != nil || !c.underWay(ctx, d.System)))
+	d.Finished = d.Unchanged && (d.Intent == 0 || d.deletion == nil && (d.Plan.Settled != nil || !c.isDeploying(ctx, d.System)))
 	return d, nil
 }
 
@@ -130,35 +131,35 @@ func (ch *Change) Others(plan api.Plan) (names []string) {
 	return slices.Compact(names)
 }
 
-func (c *Client) underWay(ctx context.Context, system string) bool {
+func (c *Client) isDeploying(ctx context.Context, system string) bool {
 	status, err := c.API.Status(ctx, system, false)
 	return err == nil && !status.Settled && status.Outcome == api.OutcomeRunning
 }
 
-// findGarbage notes the services whose state is to be deleted.
-func (c *Client) findGarbage(ctx context.Context, ch *Change, d *Deployment) error {
+// prepareDataDeletion records in d the services whose data must be deleted, if the change has DeleteState.
+func (c *Client) prepareDataDeletion(ctx context.Context, ch *Change, d *Deployment) error {
 	if !ch.DeleteState {
 		return nil
 	}
 	if d.Kind != api.KindUndeploy {
 		return &api.Error{Code: api.CodeUsage, Message: "only an undeploy can delete data, not a " + d.Kind}
 	}
-	d.garbage = api.GCRequest{System: cmp.Or(ch.Request.System, api.DefaultSystem), Services: ch.Request.Services, Undeployed: true}
-	if len(d.garbage.Services) > 0 {
+	d.gcRequest = api.GCRequest{System: cmp.Or(ch.Request.System, api.DefaultSystem), Services: ch.Request.Services, Undeployed: true}
+	if len(d.gcRequest.Services) > 0 {
 		return nil
 	}
-	status, err := c.API.Status(ctx, d.garbage.System, false)
+	status, err := c.API.Status(ctx, d.gcRequest.System, false)
 	for _, svc := range status.Services {
-		d.garbage.Services = append(d.garbage.Services, svc.Name)
+		d.gcRequest.Services = append(d.gcRequest.Services, svc.Name)
 	}
 	return err
 }
 
-// propose plans, asks and sends until the leader accepts a plan that is not stale.
+// propose plans the change, gets approval and sends it. It starts over whenever the leader rejects the plan as stale.
 func (c *Client) propose(ctx context.Context, ch *Change, d *Deployment) (err error) {
-	plans := &approval{Client: c, change: ch}
+	plans := &planApprover{Client: c, change: ch}
 	for attempt := 0; ; attempt++ {
-		if d.Plan, err = plans.next(ctx); err != nil {
+		if d.Plan, err = plans.nextApprovedPlan(ctx); err != nil {
 			return err
 		}
 		d.UpdatesProject = plans.updatesProject
@@ -169,11 +170,11 @@ func (c *Client) propose(ctx context.Context, ch *Change, d *Deployment) (err er
 		if d.Kind == api.KindRun && len(ch.Request.Services) > 0 {
 			d.output.since = c.endOfLog(ctx, cmp.Or(ch.Request.System, api.DefaultSystem), ch.Request.Services[0])
 		}
-		if err = c.sendPlan(ctx, ch, d, plans.brought); api.CodeOf(err) != api.CodeStale {
+		if err = c.sendPlan(ctx, ch, d, plans.requestSecrets); api.CodeOf(err) != api.CodeStale {
 			return err
 		}
 		if attempt >= cmp.Or(ch.Replans, defaultReplans) {
-			return amended(err, "", "other users keep deploying this system, or reserving its ports for other systems; check isonomia history and try again")
+			return amendError(err, "", "other users keep deploying this system, or reserving its ports for other systems; check isonomia history and try again")
 		}
 		if plans.withSecrets == nil {
 			c.note("Somebody else deployed in the meantime. Planning again.")
@@ -183,8 +184,8 @@ func (c *Client) propose(ctx context.Context, ch *Change, d *Deployment) (err er
 
 // sendPlan proposes a plan. If the reply is lost, it resends the proposal with the same id.
 func (c *Client) sendPlan(ctx context.Context, ch *Change, d *Deployment, secrets map[string][]byte) error {
-	req := api.DeployRequest{PlanRequest: ch.Request, Proposal: newProposal(), Base: d.Plan.Base, Digest: d.Plan.Digest, Why: ch.Why, Replace: ch.Replace, Secrets: secrets}
-	whole, again := ctx, c.newRetry(replyPatience)
+	req := api.DeployRequest{PlanRequest: ch.Request, Proposal: newProposalID(), Base: d.Plan.Base, Digest: d.Plan.Digest, Why: ch.Why, Replace: ch.Replace, Secrets: secrets}
+	whole, again := ctx, c.newBackoff(lostReplyTimeout)
 	if ch.ProposalTimeout > 0 {
 		var cancel context.CancelFunc
 		ctx, cancel = context.WithTimeoutCause(ctx, max(ch.ProposalTimeout, minProposalTimeout), errProposalTimeout)
@@ -195,60 +196,59 @@ func (c *Client) sendPlan(ctx context.Context, ch *Change, d *Deployment, secret
 		c.note("The cluster's nodes changed during the upload; waiting until the plan is valid for them again.")
 	})
 	for copied := ""; ; {
-		stop := c.noteTransfers(ctx, req.System)
+		stop := c.reportTransfers(ctx, req.System)
 		err := c.sendOnce(ctx, whole, req, d)
-		if last := stop(); last != "" && last != copied { // the next try continues the copy
-			copied, again = last, c.newRetry(resumePatience)
+		if last := stop(); last != "" && last != copied { // the copy has made progress, and the next attempt will resume it
+			copied, again = last, c.newBackoff(resumeTransferTimeout)
 		}
 		switch {
 		case err != nil && timedOut():
-			return proposalTimedOut(copied)
-		case copied != "" && api.CodeOf(err) == api.CodeInvalidModel && again.wait(ctx): // it had a plan before the copy
+			return proposalTimeoutError(copied)
+		case copied != "" && api.CodeOf(err) == api.CodeInvalidModel && again.wait(ctx): // the plan was valid before the copy, so the nodes have changed since
 			waiting()
 		case !isTransient(err):
 			return err
 		case !again.wait(ctx) && !timedOut():
-			return cmp.Or(ctx.Err(), lostReply(err))
+			return cmp.Or(ctx.Err(), lostReplyError(err))
 		}
 	}
 }
 
-// sendOnce sends a proposal. A deletion of state goes with it, so that the node does both. ctx limits the proposal, and
-// whole the deletion.
+// sendOnce sends a proposal. If data is to be deleted, it sends both as one sequence, which the node finishes by itself. ctx limits the proposal, and
+// whole limits the deletion.
 func (c *Client) sendOnce(ctx, whole context.Context, req api.DeployRequest, d *Deployment) (err error) {
-	if len(d.garbage.Services) == 0 {
+	if len(d.gcRequest.Services) == 0 {
 		d.DeployReply, err = c.API.Deploy(ctx, req)
 		return err
 	}
 	d.Close()
 	whole, cancel := context.WithCancel(whole)
 	defer context.AfterFunc(ctx, cancel)()
-	d.deletion = c.API.Sequence(whole, api.Step{Route: api.StepDeploy, Body: req}, api.Step{Route: api.StepGC, Body: d.garbage})
+	d.deletion = c.API.Sequence(whole, api.Step{Route: api.StepDeploy, Body: req}, api.Step{Route: api.StepGC, Body: d.gcRequest})
 	return d.deletion.Next(&d.DeployReply)
 }
 
-// proposalTimedOut returns the error for a proposal that has timed out. copied is the last progress seen.
-func proposalTimedOut(copied string) error {
+// proposalTimeoutError returns the error for a proposal that timed out. copied describes the last progress in copying packages, if any.
+func proposalTimeoutError(copied string) error {
 	if copied == "" {
-		return lostReply(&api.Error{Code: api.CodeUnreachable, Message: "the node did not answer within --timeout"})
+		return lostReplyError(&api.Error{Code: api.CodeUnreachable, Message: "the node did not answer within --timeout"})
 	}
 	return &api.Error{Code: api.CodeUnreachable, Message: "--timeout has passed while " + copied, Hint: "run the command again: it continues where it stopped"}
 }
 
-// lostReply returns the error for a proposal that may or may not have been accepted.
-func lostReply(err error) error {
-	return amended(err, "; it is not known whether the change was accepted", "look at isonomia history, with --node on another node if need be")
+// lostReplyError returns the error for a proposal that may or may not have been accepted.
+func lostReplyError(err error) error {
+	return amendError(err, "; it is not known whether the change was accepted", "look at isonomia history, with --node on another node if need be")
 }
 
-// newProposal returns a random proposal id of 128 bits.
-func newProposal() string {
+// newProposalID returns a random 128-bit ID, which makes a proposal idempotent.
+func newProposalID() string {
 	var id [16]byte
-	_, _ = rand.Read(id[:]) // never fails
+	_, _ = rand.Read(id[:]) // crypto/rand.Read never fails
 	return hex.EncodeToString(id[:])
 }
 
-// Abort ends the deployment that is under way in a system, and returns it. Watch then waits until what ran before is
-// back, and returns api.CodeAborted.
+// Abort aborts a system's running deployment, and returns it. Watch then waits until the previous generation runs again, and returns api.CodeAborted.
 func (c *Client) Abort(ctx context.Context, system string) (*Deployment, error) {
 	system = cmp.Or(system, api.DefaultSystem)
 	entries, err := c.API.History(ctx, system, true)
@@ -260,7 +260,7 @@ func (c *Client) Abort(ctx context.Context, system string) (*Deployment, error) 
 		return nil, &api.Error{Code: api.CodeConflict, Where: system, Message: "no deployment of system " + system + " is under way",
 			Hint: "to undo a finished deployment, use isonomia rollback"}
 	}
-	if err := c.API.Abort(ctx, api.AbortRequest{System: system, Proposal: newProposal()}); err != nil {
+	if err := c.API.Abort(ctx, api.AbortRequest{System: system, Proposal: newProposalID()}); err != nil {
 		return nil, err
 	}
 	newest := slices.MaxFunc(entries, func(a, b api.HistoryEntry) int { return cmp.Compare(a.Generation, b.Generation) })

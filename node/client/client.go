@@ -16,20 +16,19 @@ import (
 	"github.com/isonomia-mesh/isonomia/node/api"
 )
 
-// Config says how to reach a cluster. The zero value finds it as the command line does.
+// Config says how to reach a cluster. The zero value finds the cluster in the same way as the command line.
 type Config struct {
-	// Node is a socket, a node's data directory, the directory of a login, or an https:// URL. The default is
-	// $ISONOMIA_NODE, else the user's own agent, else the user's login, else the machine's agent. What the socket of a
-	// worker would refuse is sent with the user's login.
+	// Node is a socket, a node's data directory, the directory of a login, or an https:// URL. The default is $ISONOMIA_NODE, else the user's own
+	// agent, else the user's login, else the machine's agent. Requests that a worker node's socket would refuse are sent with the user's login
+	// instead.
 	Node string
 	// Token is the API token for a URL. The default is $ISONOMIA_API_TOKEN.
 	Token string
-	// CA has the certificates to trust for a URL, as PEM. The default is the file $ISONOMIA_CA_FILE, else the system's.
+	// CA holds the PEM certificates to trust for a URL. The default is the file $ISONOMIA_CA_FILE, or else the system's roots.
 	CA []byte
 	// Getenv reads the environment. The default is os.Getenv.
 	Getenv func(name string) string
-	// Context names one of the user's logins, instead of Node. If neither is set, nor $ISONOMIA_NODE, the default is
-	// $ISONOMIA_CONTEXT.
+	// Context names one of the user's logins, as an alternative to Node. It defaults to $ISONOMIA_CONTEXT if neither Node nor $ISONOMIA_NODE is set.
 	Context string
 }
 
@@ -47,7 +46,7 @@ func (cfg Config) Resolved() Config {
 	return cfg
 }
 
-// OpenLogin reads the login that a resolved cfg names, or the user's current one.
+// OpenLogin reads the login that cfg names, or else the user's current login. cfg must come from Resolved.
 func (cfg Config) OpenLogin() (*login.Login, error) {
 	l, err := login.Contexts(cmp.Or(cfg.Node, login.Dir(cfg.Getenv))).Open(cfg.Context)
 	if err != nil {
@@ -57,30 +56,30 @@ func (cfg Config) OpenLogin() (*login.Login, error) {
 	return l, nil
 }
 
-// Client makes changes through one node. Only API is required. It is safe for concurrent use; for callbacks of its own,
-// give a change a copy of the Client.
+// Client makes changes to a cluster through one node. Only API is required. A Client is safe for concurrent use; to give one change its own Progress
+// callbacks, use a copy of the Client.
 type Client struct {
 	API      *api.Client
 	Progress Progress
-	// CacheDir keeps downloads. The default is the user's cache directory.
+	// CacheDir is where downloads are cached. The default is the user's cache directory.
 	CacheDir string
-	// MaxRetryTime, if positive, shortens how long a failed step is tried again: by default between 5 s and 2 minutes.
+	// MaxRetryTime, if positive, caps how long a failed step is retried. The defaults range from 5 s to 2 minutes, depending on the step.
 	MaxRetryTime time.Duration
 
-	login        *login.Login
-	besideSocket bool // the login is only for what a worker refuses
+	login           *login.Login
+	loginIsFallback bool // the login is used only for requests that a worker's socket refuses
 }
 
-// Login returns the login that all requests are sent with; nil if the client talks to one node.
+// Login returns the login with which all requests are sent, or nil if the client talks to one node directly.
 func (c *Client) Login() *login.Login {
-	if c.besideSocket {
+	if c.loginIsFallback {
 		return nil
 	}
 	return c.login
 }
 
-// Connect returns a client, which connects with its first request. With a login it moves on to another manager when one
-// fails; otherwise it waits for its node to return.
+// Connect returns a client, which opens its connection at the first request. With a login, it switches to another manager when one fails; otherwise
+// it waits for its node to come back.
 func Connect(cfg Config) (*Client, error) {
 	if cfg = cfg.Resolved(); cfg.Node != "" && cfg.Context != "" {
 		return nil, &api.Error{Code: api.CodeUsage, Message: "both a node and a context are given", Hint: "use either --node or --context, not both"}
@@ -94,7 +93,7 @@ func Connect(cfg Config) (*Client, error) {
 
 func (c *Client) connect(cfg Config, goos string) (err error) {
 	if strings.HasPrefix(cfg.Node, "https:") || strings.HasPrefix(cfg.Node, "http:") {
-		c.API, err = overHTTPS(cfg)
+		c.API, err = newHTTPSClient(cfg)
 		return err
 	}
 	if cfg.Node != "" || cfg.Context != "" || goos != "linux" || !locate.HasOwnAgent() {
@@ -111,19 +110,19 @@ func (c *Client) connect(cfg Config, goos string) (err error) {
 		case unusable && noSocket != nil && goos == "linux":
 			return &api.Error{Code: api.CodeUnreachable, Message: err.Error()}
 		}
-		if cfg.Node == "" && goos != "linux" { // there can be no agent
-			return notLoggedIn(err)
+		if cfg.Node == "" && goos != "linux" { // agents run only on Linux, so there is no local socket to try
+			return notLoggedInError(err)
 		}
 	}
 	c.API = api.NewClient(locate.Socket(cfg.Node))
 	if l, err := login.Open(login.Dir(cfg.Getenv)); err == nil {
 		both := &socketAndLogin{socket: c.API, login: l.Client(), cluster: l.Person().Cluster}
-		c.API, c.login, c.besideSocket = api.NewClientWithTransport(c.API.Socket(), both), l, true
+		c.API, c.login, c.loginIsFallback = api.NewClientWithTransport(c.API.Socket(), both), l, true
 	}
 	return nil
 }
 
-func notLoggedIn(err error) error {
+func notLoggedInError(err error) error {
 	if errors.Is(err, fs.ErrNotExist) {
 		return &api.Error{Code: api.CodeUnreachable, Message: "you are not logged in to a cluster",
 			Hint: "on a node, run isonomia people invite NAME; then here, isonomia login NAME@HOST --token-file FILE"}
@@ -131,7 +130,7 @@ func notLoggedIn(err error) error {
 	return err
 }
 
-func overHTTPS(cfg Config) (_ *api.Client, err error) {
+func newHTTPSClient(cfg Config) (_ *api.Client, err error) {
 	token := strings.TrimSpace(cmp.Or(cfg.Token, cfg.Getenv("ISONOMIA_API_TOKEN")))
 	if token == "" {
 		return nil, &api.Error{Code: api.CodeUsage, Message: "without an API token, nodes are reached through their Unix socket only",
@@ -145,9 +144,9 @@ func overHTTPS(cfg Config) (_ *api.Client, err error) {
 	return api.NewHTTPSClient(cfg.Node, token, cfg.CA)
 }
 
-// Close ends the connections, and lets the node delete the packages that were uploaded but not deployed.
+// Close closes the connections, and lets the node delete packages that were uploaded but not deployed.
 func (c *Client) Close() {
-	_ = c.API.EndUpload(context.Background()) // otherwise the node ends it after a time
+	_ = c.API.EndUpload(context.Background()) // if this fails, the node ends the upload after a timeout
 	c.API.Close()
 	if c.login != nil {
 		c.login.Close()

@@ -5,6 +5,7 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/isonomia-mesh/isonomia/internal/testkit"
 	"github.com/isonomia-mesh/isonomia/node/api"
 )
 
@@ -20,9 +21,7 @@ func TestWithoutLoginOnAnotherSystem(t *testing.T) {
 func TestModelErrorHasThePlace(t *testing.T) {
 	t.Parallel()
 	dir := t.TempDir()
-	if err := os.WriteFile(dir+"/s.hcl", []byte("\nservise \"web\" {}\n"), 0o600); err != nil {
-		t.Fatal(err)
-	}
+	testkit.Check(t, os.WriteFile(dir+"/s.hcl", []byte("\nservise \"web\" {}\n"), 0o600))
 	_, err := Load(t.Context(), dir, LoadOptions{})
 	if api.CodeOf(err) != api.CodeInvalidModel || asAPIError(err).Where != "s.hcl:2" || !strings.Contains(err.Error(), "servise") {
 		t.Errorf("got %v", err)

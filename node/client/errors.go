@@ -10,10 +10,10 @@ import (
 	"github.com/isonomia-mesh/isonomia/node/api"
 )
 
-// ModelError lists the mistakes in a model. It wraps an *api.Error with api.CodeInvalidModel.
+// ModelError lists the errors in a model. It wraps an *api.Error with api.CodeInvalidModel.
 type ModelError struct {
 	Diagnostics config.Diagnostics
-	Source      state.Source // for Diagnostics.Text
+	Source      state.Source // the model's files, to pass to Diagnostics.Text
 }
 
 const diagnosticWidth = 80
@@ -31,12 +31,12 @@ func (e *ModelError) Unwrap() error {
 	return out
 }
 
-// ServiceError names the instance that made a change fail.
+// ServiceError is the error of a change that failed because of one service instance.
 type ServiceError struct {
 	Err           api.Error
 	Service, Node string
-	Output        string // its last lines; those of a run go to Progress.Output
-	ExitCode      int    // of a run
+	Output        string // the instance's last lines of output; a job's go to Progress.Output instead
+	ExitCode      int    // the exit code of a job's run
 }
 
 func (e *ServiceError) Error() string { return e.Err.Message }
@@ -50,14 +50,14 @@ func asAPIError(err error) *api.Error {
 	return &api.Error{Code: api.CodeFailed, Message: err.Error()}
 }
 
-// amended returns err with an addition to its message, and another hint.
-func amended(err error, addition, hint string) error {
+// amendError returns err as an api.Error, with addition appended to its message, and its hint replaced.
+func amendError(err error, addition, hint string) error {
 	e := *asAPIError(err)
 	e.Message, e.Hint = e.Message+addition, hint
 	return &e
 }
 
-func reasoned(what, why string) string {
+func withReason(what, why string) string {
 	if why == "" {
 		return what
 	}

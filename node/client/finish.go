@@ -13,17 +13,17 @@ import (
 	"github.com/isonomia-mesh/isonomia/node/api"
 )
 
-// Finish takes the last step of a deployment from Submit that has worked. With DeleteState it waits for the deletion and
-// returns its result, which is otherwise nil. If a deploy or a rollback changed no service, it checks that they all run.
+// Finish completes a successful deployment from Submit. With DeleteState, it waits for the deletion of the data and returns its result; otherwise the
+// result is nil. If a deploy or rollback changed no service, it checks that all services are running.
 func (c *Client) Finish(ctx context.Context, d *Deployment) (*api.GC, error) {
 	switch {
 	case d.deletion != nil && !d.Finished:
 		return c.awaitDeletion(ctx, d)
 	case d.Kind != api.KindDeploy && d.Kind != api.KindRollback:
 	case d.Finished:
-		return nil, c.checkAlive(ctx, d.System, fmt.Sprintf("generation %d is already deployed, but", d.Generation))
+		return nil, c.checkInstancesRunning(ctx, d.System, fmt.Sprintf("generation %d is already deployed, but", d.Generation))
 	case !d.Plan.ChangesServices():
-		return nil, c.checkAlive(ctx, d.System, "no service was changed, and")
+		return nil, c.checkInstancesRunning(ctx, d.System, "no service was changed, and")
 	}
 	return nil, nil
 }
@@ -31,23 +31,23 @@ func (c *Client) Finish(ctx context.Context, d *Deployment) (*api.GC, error) {
 func (c *Client) awaitDeletion(ctx context.Context, d *Deployment) (*api.GC, error) {
 	var gc api.GC
 	err := d.deletion.Next(&gc)
-	if api.CodeOf(err) == api.CodeUnreachable { // an agent that has restarted has forgotten it
-		gc, err = c.API.GC(ctx, d.garbage)
+	if api.CodeOf(err) == api.CodeUnreachable { // the agent may have restarted and lost the sequence, so request the deletion again
+		gc, err = c.API.GC(ctx, d.gcRequest)
 	}
 	if err != nil {
-		return nil, cmp.Or(ctx.Err(), amended(err, "", "everything is stopped; isonomia gc deletes the data"))
+		return nil, cmp.Or(ctx.Err(), amendError(err, "", "everything is stopped; isonomia gc deletes the data"))
 	}
 	return &gc, phrase.NotDeleted(gc)
 }
 
-// checkAlive returns an error if a deployed instance is not working. Its message begins with the text in but.
-func (c *Client) checkAlive(ctx context.Context, system, but string) error {
-	for again := c.newRetry(alivePatience); ; {
-		status, _ := c.API.Status(ctx, system, false) // without an answer, what was asked for is still done
+// checkInstancesRunning returns an error if a deployed instance is not running. The error's message begins with the text in but.
+func (c *Client) checkInstancesRunning(ctx context.Context, system, but string) error {
+	for again := c.newBackoff(instanceHealthyTimeout); ; {
+		status, _ := c.API.Status(ctx, system, false) // ignore errors, because the requested change has succeeded anyway
 		status.Instances = slices.DeleteFunc(status.Instances, func(in api.Instance) bool { return in.Dispensable })
 		down := phrase.NotRunning(status, time.Now())
 		if len(down) == 0 {
-			c.noteStopped(status)
+			c.noteStoppedInstances(status)
 			return nil
 		}
 		if !again.wait(ctx) {
@@ -57,7 +57,7 @@ func (c *Client) checkAlive(ctx context.Context, system, but string) error {
 	}
 }
 
-func (c *Client) noteStopped(s api.Status) {
+func (c *Client) noteStoppedInstances(s api.Status) {
 	for _, in := range s.Instances {
 		if in.StoppedBy != "" {
 			c.note(words.OneLine(fmt.Sprintf("%s on %s stays stopped, by %s. To start it: isonomia start %s", api.InstanceLabel(in.Service, in.Index), in.Node, in.StoppedBy, in.Service)))

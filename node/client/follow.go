@@ -10,35 +10,35 @@ import (
 	"github.com/isonomia-mesh/isonomia/node/api"
 )
 
-// overlap is how far before its newest line a broken log is read again. The lines of other nodes may have been missing for
-// that long, or their clocks be behind.
-const overlap = 2 * time.Minute
+// resumeOverlap is how far before its newest line an interrupted log stream is read again. Lines from other nodes may arrive that late, or those
+// nodes' clocks may be behind.
+const resumeOverlap = 2 * time.Minute
 
-// Logs is API.Logs. With a login, a log that is followed continues through another manager when its own fails.
+// Logs is like API.Logs. With a login, a followed log continues through another manager if the current one fails.
 func (c *Client) Logs(ctx context.Context, query api.LogQuery) iter.Seq2[api.LogLine, error] {
 	first := c.API.Logs(ctx, query)
 	if !query.Follow || c.Login() == nil {
 		return first
 	}
-	return follow(ctx, c, first, func(since time.Time) iter.Seq2[api.LogLine, error] {
+	return followStream(ctx, c, first, func(since time.Time) iter.Seq2[api.LogLine, error] {
 		query.Tail, query.Since = -1, since
 		return c.API.Logs(ctx, query)
 	}, func(l api.LogLine) (string, time.Time) { return l.Node + " " + l.Service + " " + l.Stream, l.At })
 }
 
-// Events is API.Events, and continues as Logs does.
+// Events is like API.Events. With a login, a followed stream continues through another manager if the current one fails.
 func (c *Client) Events(ctx context.Context, query api.EventQuery) iter.Seq2[api.Event, error] {
 	first := c.API.Events(ctx, query)
 	if !query.Follow || c.Login() == nil {
 		return first
 	}
-	return follow(ctx, c, first, func(time.Time) iter.Seq2[api.Event, error] {
+	return followStream(ctx, c, first, func(time.Time) iter.Seq2[api.Event, error] {
 		query.Tail = -1
 		return c.API.Events(ctx, query)
 	}, func(e api.Event) (string, time.Time) { return e.Node, e.At })
 }
 
-// AccessLog is API.AccessLog. With a login, a query that continues an earlier one waits for another manager.
+// AccessLog is like API.AccessLog. With a login, a query that continues an earlier one is retried through another manager if it fails.
 func (c *Client) AccessLog(ctx context.Context, query api.AccessLogQuery) (api.AccessLog, error) {
 	log, err := c.API.AccessLog(ctx, query)
 	if query.After != "" && c.Login() != nil && isTransient(err) && c.reconnect(ctx) {
@@ -47,9 +47,9 @@ func (c *Client) AccessLog(ctx context.Context, query api.AccessLogQuery) (api.A
 	return log, err
 }
 
-// reconnect reports whether a node answers again in time.
+// reconnect waits up to nodeReturnTimeout for a node to answer again, and reports whether one did.
 func (c *Client) reconnect(ctx context.Context) bool {
-	for again := c.newRetry(watchPatience); again.wait(ctx); {
+	for again := c.newBackoff(nodeReturnTimeout); again.wait(ctx); {
 		if _, err := c.API.Version(ctx); !isTransient(err) {
 			return true
 		}
@@ -57,21 +57,21 @@ func (c *Client) reconnect(ctx context.Context) bool {
 	return false
 }
 
-// follow yields the items of a stream. When that breaks, it resumes with one that overlaps it, and leaves out what it has
-// yielded. The items of one source are in order of time.
-func follow[T any](ctx context.Context, c *Client, items iter.Seq2[T, error], resume func(since time.Time) iter.Seq2[T, error],
+// followStream yields the items of a stream. If the stream breaks, it resumes with an overlapping stream, and skips the items that it has already
+// yielded. The items from each source must be ordered by time.
+func followStream[T any](ctx context.Context, c *Client, items iter.Seq2[T, error], resume func(since time.Time) iter.Seq2[T, error],
 	origin func(T) (source string, at time.Time)) iter.Seq2[T, error] {
 	return func(yield func(T, error) bool) {
 		var none T
-		if _, err := c.API.Version(ctx); err != nil { // a cluster that was never reached is not waited for
+		if _, err := c.API.Version(ctx); err != nil { // fail at once if the cluster was never reachable
 			yield(none, err)
 			return
 		}
-		shown, since := map[string]logPlace{}, time.Now()
-		var floor time.Time // of the present stream; the first has none
-		for again := c.newRetry(watchPatience); ; floor, items = since, resume(since) {
+		shown, since := map[string]logPosition{}, time.Now()
+		var floor time.Time // the start time of the current stream; zero for the first
+		for again := c.newBackoff(nodeReturnTimeout); ; floor, items = since, resume(since) {
 			var broken error
-			before, read, opened := maps.Clone(shown), map[string]logPlace{}, time.Now()
+			before, read, opened := maps.Clone(shown), map[string]logPosition{}, time.Now()
 			for item, err := range items {
 				if broken = err; err != nil {
 					break
@@ -83,8 +83,8 @@ func follow[T any](ctx context.Context, c *Client, items iter.Seq2[T, error], re
 				}
 				if len(shown) == 0 {
 					since = at
-				} else if at.Sub(since) > overlap {
-					since = at.Add(-overlap)
+				} else if at.Sub(since) > resumeOverlap {
+					since = at.Add(-resumeOverlap)
 				}
 				if place.after(shown[source]) {
 					shown[source] = place
@@ -93,8 +93,8 @@ func follow[T any](ctx context.Context, c *Client, items iter.Seq2[T, error], re
 					return
 				}
 			}
-			if time.Since(opened) > lastPause { // it had worked
-				again = c.newRetry(watchPatience)
+			if time.Since(opened) > maxRetryDelay { // the stream worked for a while, so restart the retry timeout
+				again = c.newBackoff(nodeReturnTimeout)
 			}
 			if !isTransient(broken) || !again.wait(ctx) || !c.reconnect(ctx) {
 				yield(none, cmp.Or(ctx.Err(), broken))
@@ -105,14 +105,14 @@ func follow[T any](ctx context.Context, c *Client, items iter.Seq2[T, error], re
 	}
 }
 
-// next returns the place of the following line, which has that time.
-func (p logPlace) next(at time.Time) logPlace {
+// next returns the position of the following line, whose timestamp is at.
+func (p logPosition) next(at time.Time) logPosition {
 	if p.at.Equal(at) {
-		return logPlace{at, p.lines + 1}
+		return logPosition{at, p.lines + 1}
 	}
-	return logPlace{at, 1}
+	return logPosition{at, 1}
 }
 
-func (p logPlace) after(other logPlace) bool {
+func (p logPosition) after(other logPosition) bool {
 	return cmp.Or(p.at.Compare(other.at), p.lines-other.lines) > 0
 }

@@ -31,7 +31,7 @@ func TestFollowRepeatsAndLosesNothing(t *testing.T) {
 	resume := func(time.Time) iter.Seq2[string, error] { return stream("a1 c1 a2 b3 b4 c4 a5 a5+ a6", api.CodeDenied) }
 	origin := func(item string) (string, time.Time) { return item[:1], time.Unix(int64(item[1]), 0) }
 	var got []string
-	for item, err := range follow(t.Context(), c, stream("a2 b3 a5", api.CodeUnreachable), resume, origin) {
+	for item, err := range followStream(t.Context(), c, stream("a2 b3 a5", api.CodeUnreachable), resume, origin) {
 		got = append(got, item+api.CodeOf(err))
 	}
 	if want := strings.Fields("a2 b3 a5 b4 c4 a5+ a6 " + api.CodeDenied); !slices.Equal(got, want) {

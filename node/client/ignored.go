@@ -11,10 +11,10 @@ import (
 	"github.com/isonomia-mesh/isonomia/model/config"
 )
 
-// ignoreRules reads the ignore files of the packages that are directories, and returns their rules by path. The warnings
-// are about files that are sent, or left out, probably against the operator's wish.
-func ignoreRules(dir string, m *config.Model) (rules map[string]ignore.Rules, warnings []string, err error) {
-	rules, warnings = map[string]ignore.Rules{}, misnamed(dir)
+// loadIgnoreRules reads the ignore file of each package that is a directory, and returns the rules by path. The warnings are about files that would
+// probably be uploaded or omitted by mistake.
+func loadIgnoreRules(dir string, m *config.Model) (rules map[string]ignore.Rules, warnings []string, err error) {
+	rules, warnings = map[string]ignore.Rules{}, misnamedFileWarnings(dir)
 	for _, svc := range m.Services {
 		for _, pkg := range svc.Packages {
 			path := filepath.Join(dir, filepath.FromSlash(pkg.Location))
@@ -39,12 +39,12 @@ func ignoreRules(dir string, m *config.Model) (rules map[string]ignore.Rules, wa
 	return rules, warnings, nil
 }
 
-// misnamed warns of files in dir that would be part of the model but for capitals, or for the .txt that Notepad adds.
-func misnamed(dir string) (warnings []string) {
+// misnamedFileWarnings warns about files in dir that would be part of the model, except for upper-case letters or the .txt that Notepad adds.
+func misnamedFileWarnings(dir string) (warnings []string) {
 	isRead := func(name string) bool {
 		return !strings.HasPrefix(name, ".") && (config.IsModelFile(name) || config.IsAutoVarsFile(name)) || name == ignore.File
 	}
-	entries, _ := os.ReadDir(dir) // the model was just read from it
+	entries, _ := os.ReadDir(dir) // ignore errors, because the model was just read from this directory
 	for _, e := range entries {
 		if meant := strings.TrimSuffix(strings.ToLower(e.Name()), ".txt"); isRead(meant) && !isRead(e.Name()) {
 			warnings = append(warnings, fmt.Sprintf("%s is not read as part of the model. If it should be, rename it to %s", filepath.Join(dir, e.Name()), meant))

@@ -19,9 +19,9 @@ import (
 	"github.com/isonomia-mesh/isonomia/snapshotstore/tree"
 )
 
-// image sends a container image to the node as a package. A tag in a registry can change; the package holds the image that it names now.
-func (s *shipment) image(ctx context.Context, svc *config.Service, pkg config.Package) error {
-	members, err := s.nodes(ctx)
+// uploadImage sends a container image to the node as a package. The package holds the image that the tag refers to now, even if the tag moves later.
+func (s *modelUpload) uploadImage(ctx context.Context, svc *config.Service, pkg config.Package) error {
+	members, err := s.clusterMembers(ctx)
 	if err != nil {
 		return err
 	}
@@ -29,24 +29,24 @@ func (s *shipment) image(ctx context.Context, svc *config.Service, pkg config.Pa
 	if err != nil {
 		return err
 	}
-	done, err := (&imageShipment{shipment: s, svc: svc, pkg: pkg, platform: system}).bring(ctx)
+	done, err := (&imageUpload{modelUpload: s, svc: svc, pkg: pkg, platform: system}).ensureUploaded(ctx)
 	if err != nil {
 		return err
 	}
 	source.ForSystem(svc, pkg, system, done.Tree, s.trees)
-	s.noteImage(svc, pkg, done)
+	s.recordImage(svc, pkg, done)
 	return nil
 }
 
-// noteImage passes on what a service's image declares, and describes the image for the request.
-func (s *shipment) noteImage(svc *config.Service, pkg config.Package, k pack.Known) {
+// recordImage reports an image's configuration to Model.Inspect, or warns about it, and records the image's version for the deploy request.
+func (s *modelUpload) recordImage(svc *config.Service, pkg config.Package, k pack.Known) {
 	if s.model.Inspect != nil {
 		s.model.Inspect(svc.Name, k.Said)
 	} else {
 		s.notes = append(s.notes, source.ImageNotes(svc, k.Said)...)
 	}
 	version := s.described[k.Tree]
-	version.Name = s.imageName(pkg)
+	version.Name = s.publicImageName(pkg)
 	version.Digest = cmp.Or(k.Said.Digest, version.Digest)
 	version.Version = cmp.Or(version.Version, image.DeclaredVersion(image.ParseName(version.Name), k.Said.Env, nil))
 	for key, id := range s.trees {
@@ -56,17 +56,17 @@ func (s *shipment) noteImage(svc *config.Service, pkg config.Package, k pack.Kno
 	}
 }
 
-// imageName returns the name that everybody may see; "" if the image is not from a registry.
-func (s *shipment) imageName(pkg config.Package) string {
+// publicImageName returns an image's registry name without secret values, or "" if the image is not from a registry.
+func (s *modelUpload) publicImageName(pkg config.Package) string {
 	if !pkg.Registry {
 		return ""
 	}
 	return s.model.Config.Redact(pkg.Location)
 }
 
-// nodes returns the members of the cluster, and caches them.
-func (s *shipment) nodes(ctx context.Context) ([]api.Member, error) {
-	for patience := s.newRetry(replyPatience); len(s.members) == 0; { // a node that has just started knows no members yet
+// clusterMembers returns the members of the cluster, and caches them.
+func (s *modelUpload) clusterMembers(ctx context.Context) ([]api.Member, error) {
+	for patience := s.newBackoff(lostReplyTimeout); len(s.members) == 0; { // retry, because a node that has just started knows no members yet
 		m, err := s.API.Members(ctx)
 		if err != nil {
 			return nil, err
@@ -78,47 +78,47 @@ func (s *shipment) nodes(ctx context.Context) ([]api.Member, error) {
 	return s.members, nil
 }
 
-// imageShipment is the part of a shipment for one image of one service.
-type imageShipment struct {
-	*shipment
+// imageUpload is the part of a modelUpload that handles one image of one service.
+type imageUpload struct {
+	*modelUpload
 	svc      *config.Service
 	pkg      config.Package
 	platform string
 	has      api.ImageReply
 }
 
-func (s *imageShipment) request() api.ImageRequest {
+func (s *imageUpload) request() api.ImageRequest {
 	return api.ImageRequest{System: s.system, Service: s.svc.Name, Platform: s.platform}
 }
 
-// bring returns the image's package, which the node then has.
-func (s *imageShipment) bring(ctx context.Context) (k pack.Known, err error) {
-	req, get := s.request(), s.fromFile
+// ensureUploaded makes sure that the node has the image, and returns the image's package.
+func (s *imageUpload) ensureUploaded(ctx context.Context) (k pack.Known, err error) {
+	req, get := s.request(), s.uploadFromFile
 	if s.pkg.Registry {
-		req.Reference, get = s.pkg.Location, s.fromRegistry
+		req.Reference, get = s.pkg.Location, s.uploadFromRegistry
 	}
-	if s.has, err = s.API.FindImage(ctx, req); err != nil && api.CodeOf(err) != api.CodeNotFound { // an earlier release lacks the route
+	if s.has, err = s.API.FindImage(ctx, req); err != nil && api.CodeOf(err) != api.CodeNotFound { // a node of an earlier release lacks this API route
 		return k, err
 	}
 	if s.rebuild || s.svc.IsContainer() {
 		s.has.Flat = ""
 	}
-	key := fmt.Sprintln(s.pkg.Location, s.platform, s.has.Flat, s.keeper())
-	if k, ok := s.images[key]; ok && s.suits(k) {
+	key := fmt.Sprintln(s.pkg.Location, s.platform, s.has.Flat, s.cacheKeySuffix())
+	if k, ok := s.images[key]; ok && s.isUsable(k) {
 		return k, nil
 	}
 	s.images[key], err = get(ctx)
 	return s.images[key], err
 }
 
-// suits reports whether the service can run from a package. A container needs the owners, which a flat one has lost.
-func (s *imageShipment) suits(k pack.Known) bool {
+// isUsable reports whether the service can run from the package k. A container needs file owners, which only a package with layers preserves.
+func (s *imageUpload) isUsable(k pack.Known) bool {
 	return len(k.Said.Layers) > 0 || !s.svc.IsContainer()
 }
 
-func (s *imageShipment) fromFile(ctx context.Context) (pack.Known, error) {
+func (s *imageUpload) uploadFromFile(ctx context.Context) (pack.Known, error) {
 	dir := s.model.Dir
-	if filepath.IsAbs(s.pkg.Location) { // the caller has built it; a model cannot name such a path
+	if filepath.IsAbs(s.pkg.Location) { // only the caller can set an absolute path, for an image that it built
 		dir = ""
 	}
 	if err := source.CheckPackage(dir, s.svc, s.pkg); err != nil {
@@ -129,51 +129,51 @@ func (s *imageShipment) fromFile(ctx context.Context) (pack.Known, error) {
 	if err != nil {
 		return pack.Known{}, imageError(s.svc, s.pkg, err)
 	}
-	return s.convert(ctx, o, func() string { return pack.FileDigest(path) })
+	return s.sendImage(ctx, o, func() string { return pack.FileDigest(path) })
 }
 
-// deployed returns the package that the cluster has under the image's name.
-func (s *imageShipment) deployed() (pack.Known, bool) {
+// deployedImage returns the package that the cluster already has under the image's name, if the service can use it.
+func (s *imageUpload) deployedImage() (pack.Known, bool) {
 	if s.has.Deployed == nil {
 		return pack.Known{}, false
 	}
 	c, err := image.Parse(s.has.Deployed.Config)
 	k := pack.Known{Tree: s.has.Deployed.Tree, Said: c}
-	return k, err == nil && s.suits(k)
+	return k, err == nil && s.isUsable(k)
 }
 
-// keeper returns the name of a service that may keep its image, and so need not have that of others with the same tag.
-func (s *imageShipment) keeper() string {
+// cacheKeySuffix returns the service's name if it may keep its own image instead of sharing one with services that have the same tag, or else "".
+func (s *imageUpload) cacheKeySuffix() string {
 	if s.model.KeepImages[s.svc.Name] > 0 || s.model.PulledImages[s.svc.Name] != "" {
 		return s.svc.Name
 	}
 	return ""
 }
 
-// isFresh reports whether the model wants a deployed image to stay, wherever its tag points now.
-func (s *imageShipment) isFresh(old pack.Known) bool {
+// shouldKeepDeployed reports whether Model.KeepImages says to keep the deployed image, without resolving its tag again.
+func (s *imageUpload) shouldKeepDeployed(old pack.Known) bool {
 	keep := s.model.KeepImages[s.svc.Name]
-	age := time.Since(pack.LookedUp(s.cache, s.pkg.Location, old.Said.Digest)) // the longest Duration if it never was
+	age := time.Since(pack.LookedUp(s.cache, s.pkg.Location, old.Said.Digest)) // the maximum Duration if the tag was never looked up
 	return keep > 0 && age <= keep && !s.rebuild
 }
 
-func (s *imageShipment) fromRegistry(ctx context.Context) (k pack.Known, err error) {
+func (s *imageUpload) uploadFromRegistry(ctx context.Context) (k pack.Known, err error) {
 	at, registry := s.pkg.Location, pack.RegistryOf(s.pkg.Location)
 	pinned := strings.Contains(at, "@")
-	old, hasOld := s.deployed()
+	old, hasOld := s.deployedImage()
 	canDoWithout := hasOld && !s.model.AlwaysPull
 	mayStay := hasOld && s.has.Deployed.System == s.system && (len(old.Said.Layers) > 0 || old.Tree == s.has.Flat)
 	pulled := s.model.PulledImages[s.svc.Name]
 	switch {
 	case pulled != "" && !pinned && pulled != old.Said.Digest:
 		at, pinned = at+"@"+pulled, true
-	case mayStay && (pinned || pulled != "" || s.isFresh(old)):
+	case mayStay && (pinned || pulled != "" || s.shouldKeepDeployed(old)):
 		return old, nil
 	case s.model.NeverPull:
 		return pack.Known{}, imageError(s.svc, s.pkg, errors.New("the deployed system does not have this image, and --pull never forbids pulling it from the registry"))
 	}
-	lookup := fmt.Sprintln(at, s.platform, s.has.Flat, "") // the key of a service that does not keep its image
-	if k, ok := s.images[lookup]; ok && s.suits(k) {
+	lookup := fmt.Sprintln(at, s.platform, s.has.Flat, "") // the cache key shared by services that do not keep their image
+	if k, ok := s.images[lookup]; ok && s.isUsable(k) {
 		return k, nil
 	}
 	defer func() {
@@ -191,7 +191,7 @@ func (s *imageShipment) fromRegistry(ctx context.Context) (k pack.Known, err err
 		p, err = pack.PullWith(ctx, at, pack.PullOptions{System: s.platform, Cache: s.cache, Insecure: strings.Split(s.insecure, ","), Hurry: canDoWithout,
 			Tags: s.cache, Have: have,
 			Secret: func(name string) []byte {
-				secret, _ := s.API.RevealSecret(ctx, api.SecretRequest{System: s.system, Name: name}) // without one, Pull says how to set it
+				secret, _ := s.API.RevealSecret(ctx, api.SecretRequest{System: s.system, Name: name}) // if the secret is missing, Pull's error says how to set it
 				return secret.Value
 			}})
 	}
@@ -201,7 +201,7 @@ func (s *imageShipment) fromRegistry(ctx context.Context) (k pack.Known, err err
 		return old, nil
 	case canDoWithout && errors.Is(err, pack.ErrUnavailable) && ctx.Err() == nil:
 		s.outages[registry] = err
-		s.note(fmt.Sprintf("warning: %s could not be checked in its registry: %v", at, err)) // a deployment without changes shows no plan
+		s.note(fmt.Sprintf("warning: %s could not be checked in its registry: %v", at, err)) // print it now too, because a deployment without changes shows no plan
 		s.notes = append(s.notes, fmt.Sprintf("%s may be out of date: its registry is down, so this is the image that the system %s last had under that name",
 			at, s.has.Deployed.System))
 		return old, nil
@@ -210,11 +210,12 @@ func (s *imageShipment) fromRegistry(ctx context.Context) (k pack.Known, err err
 	case !pinned:
 		s.note(fmt.Sprintf("%s is %s now.", at, p.Digest))
 	}
-	return s.convert(ctx, p.Original(), func() string { return p.Digest })
+	return s.sendImage(ctx, p.Original(), func() string { return p.Digest })
 }
 
-// convert sends an image and closes it. One that runs as a flat package stays so until it changes, lest its service restart.
-func (s *imageShipment) convert(ctx context.Context, o *pack.Original, digest func() string) (k pack.Known, err error) {
+// sendImage uploads an image and closes it. An image that is deployed as a flat package stays flat until it changes, so that its service does not
+// restart.
+func (s *imageUpload) sendImage(ctx context.Context, o *pack.Original, digest func() string) (k pack.Known, err error) {
 	defer func() { o.Close(err == nil) }()
 	c, err := o.Config()
 	if err != nil {
@@ -222,8 +223,8 @@ func (s *imageShipment) convert(ctx context.Context, o *pack.Original, digest fu
 	}
 	defer func() {
 		if err == nil {
-			s.notes = append(s.notes, unusedSettings(s.svc, c, k.Said)...)
-			s.described[k.Tree] = o.Describe(s.imageName(s.pkg))
+			s.notes = append(s.notes, unusedSettingWarnings(s.svc, c, k.Said)...)
+			s.described[k.Tree] = o.Describe(s.publicImageName(s.pkg))
 		}
 	}()
 	if !s.has.Layered || len(c.Layers) == 0 {
@@ -238,8 +239,8 @@ func (s *imageShipment) convert(ctx context.Context, o *pack.Original, digest fu
 	return pack.Known{Tree: id, Said: c}, err
 }
 
-// unusedSettings warns of the settings of an image that have no effect in the package that it has become.
-func unusedSettings(svc *config.Service, original, packed image.Config) (notes []string) {
+// unusedSettingWarnings warns about an image's HEALTHCHECK and STOPSIGNAL, if they have no effect in the uploaded package.
+func unusedSettingWarnings(svc *config.Service, original, packed image.Config) (notes []string) {
 	launch := svc.Run.Launch
 	if original.HealthCommand() != nil && packed.Health == nil && svc.Health == nil && !launch.Supervision.NoImageHealth {
 		notes = append(notes, fmt.Sprintf("the HEALTHCHECK of %s is not used while its image is stored without layers: write a health block, "+
@@ -251,8 +252,8 @@ func unusedSettings(svc *config.Service, original, packed image.Config) (notes [
 	return notes
 }
 
-// sendFlat sends an image with all layers applied. If only is set, it sends no other package than that.
-func (s *imageShipment) sendFlat(ctx context.Context, o *pack.Original, digest, only string) (k pack.Known, err error) {
+// sendFlat uploads an image with its layers merged into one tree. If only is set, it uploads the image only if the resulting package has that ID.
+func (s *imageUpload) sendFlat(ctx context.Context, o *pack.Original, digest, only string) (k pack.Known, err error) {
 	if known, ok := pack.Recall(ctx, s.cache, digest, s.platform, s.remote); ok {
 		return known, nil
 	}
@@ -261,7 +262,7 @@ func (s *imageShipment) sendFlat(ctx context.Context, o *pack.Original, digest, 
 		return k, err
 	}
 	defer stage.Close()
-	err = s.getting(ctx, func(progress func(came, total int64)) (err error) {
+	err = s.withDownloadProgress(ctx, func(progress func(came, total int64)) (err error) {
 		k.Said, err = o.Flatten(stage, progress)
 		return err
 	})
@@ -270,13 +271,13 @@ func (s *imageShipment) sendFlat(ctx context.Context, o *pack.Original, digest, 
 	}
 	scan := upload.Scan(stage, nil)
 	if only != "" {
-		// An image that is no valid flat package has changed, too.
+		// Ignore errors: an image that cannot be flattened also differs from the deployed package.
 		if id, _ := scan(ctx, func(plain []byte) (tree.ID, error) { return tree.PlainName(plain), nil }); id.String() != only {
 			return k, ctx.Err()
 		}
 	}
 	s.remote.Asked()
-	if k.Tree, err = s.send(ctx, s.svc, scan); err != nil {
+	if k.Tree, err = s.sendObjects(ctx, s.svc, scan); err != nil {
 		return k, err
 	}
 	k.Objects = s.remote.Asked()

@@ -18,8 +18,8 @@ import (
 	"github.com/isonomia-mesh/isonomia/snapshotstore/tree"
 )
 
-// sendLayered sends an image with its layers. Those that the node has are not even read.
-func (s *imageShipment) sendLayered(ctx context.Context, o *pack.Original, c image.Config) (string, error) {
+// sendLayered uploads an image as separate layers. Layers that the node already has are not even read.
+func (s *imageUpload) sendLayered(ctx context.Context, o *pack.Original, c image.Config) (string, error) {
 	digests := slices.Compact(slices.Sorted(slices.Values(c.Layers)))
 	req := s.request()
 	for _, digest := range digests {
@@ -47,12 +47,12 @@ func (s *imageShipment) sendLayered(ctx context.Context, o *pack.Original, c ima
 	if err != nil {
 		return "", err
 	}
-	return s.send(ctx, s.svc, func(_ context.Context, emit tree.Emit) (tree.ID, error) {
+	return s.sendObjects(ctx, s.svc, func(_ context.Context, emit tree.Emit) (tree.ID, error) {
 		return layer.Package(bytes.NewReader(config), refs, emit)
 	})
 }
 
-func (s *imageShipment) sendLayers(ctx context.Context, o *pack.Original, digests []string) (sent []api.ImageLayer, err error) {
+func (s *imageUpload) sendLayers(ctx context.Context, o *pack.Original, digests []string) (sent []api.ImageLayer, err error) {
 	var staged []*pack.StagedLayer
 	for _, digest := range digests {
 		files, err := upload.NewStage()
@@ -62,11 +62,11 @@ func (s *imageShipment) sendLayers(ctx context.Context, o *pack.Original, digest
 		defer files.Close()
 		staged = append(staged, &pack.StagedLayer{Digest: digest, Files: files})
 	}
-	if err := s.getting(ctx, func(progress func(came, total int64)) error { return o.StageLayers(staged, progress) }); err != nil {
+	if err := s.withDownloadProgress(ctx, func(progress func(came, total int64)) error { return o.StageLayers(staged, progress) }); err != nil {
 		return nil, err
 	}
 	for _, l := range staged {
-		id, err := s.send(ctx, s.svc, upload.Scan(l.Files, nil))
+		id, err := s.sendObjects(ctx, s.svc, upload.Scan(l.Files, nil))
 		if err != nil {
 			return nil, err
 		}
@@ -76,9 +76,9 @@ func (s *imageShipment) sendLayers(ctx context.Context, o *pack.Original, digest
 	return sent, nil
 }
 
-// getting shows the progress of a download.
-func (s *imageShipment) getting(ctx context.Context, get func(progress func(came, total int64)) error) error {
-	m := s.begin("getting the image of " + s.svc.Name)
+// withDownloadProgress runs get, and reports its progress as the download of the service's image.
+func (s *imageUpload) withDownloadProgress(ctx context.Context, get func(progress func(came, total int64)) error) error {
+	m := s.beginTask("getting the image of " + s.svc.Name)
 	defer m.end()
 	var done, all atomic.Int64
 	defer poll.Report(ctx, s.note, func(context.Context) string {

@@ -12,13 +12,13 @@ import (
 	"github.com/isonomia-mesh/isonomia/model/state"
 )
 
-// Value sets a variable of a model by Name and Value, or several from a File *.vars.hcl.
+// Value sets one variable of a model (Name and Value), or several from a *.vars.hcl file (File).
 type Value = config.Argument
 
 // LoadOptions configure Load.
 type LoadOptions struct {
-	Values []Value // the last one wins
-	// Inventories are JSON files with attributes of nodes, or programs that print one.
+	Values []Value // later values override earlier ones
+	// Inventories are JSON files with attributes of nodes, or programs that print such JSON.
 	Inventories []string
 	// Getenv reads the values of variables from the environment. The default is os.Getenv.
 	Getenv func(name string) string
@@ -27,30 +27,29 @@ type LoadOptions struct {
 // Model is a model that Load has read and checked.
 type Model struct {
 	Dir         string
-	Source      state.Source // the files that go to the cluster
+	Source      state.Source // the model's files, which are sent to the cluster
 	Config      *config.Model
 	Diagnostics config.Diagnostics // the parser's warnings
-	// Warnings are about files that would be sent, or left out, probably by mistake.
+	// Warnings are about files that would probably be uploaded or omitted by mistake.
 	Warnings []string
-	// Skip, if set, leaves more entries out of the package in a directory.
+	// Skip, if set, excludes further entries from the package in dir, in addition to those in its ignore file.
 	Skip func(dir, rel string, isDir bool) bool
-	// Inspect, if set, gets what each service's image declares. Upload then does not warn of it.
+	// Inspect, if set, receives the configuration of each service's image. Upload then adds no warnings about that configuration.
 	Inspect func(service string, declared image.Config)
-	// KeepImages says, by service, how long after a look-up the tag of its deployed image is not looked up again. The longest
-	// Duration means for ever.
+	// KeepImages says, for each service, how long to keep its deployed image before resolving the tag again. The maximum Duration means forever.
 	KeepImages map[string]time.Duration
-	// PulledImages has, by service, the digest of the image to deploy in place of the deployed one or the one that its tag names.
+	// PulledImages has, for each service, the digest of an image to deploy instead of the deployed image or the tag's current image.
 	PulledImages map[string]string
-	// NeverPull makes it an error if the system lacks an image. AlwaysPull makes it an error if a registry is down.
+	// NeverPull makes it an error if the system does not already have an image. AlwaysPull makes it an error if a registry is down.
 	NeverPull, AlwaysPull bool
-	// KeepPackages has, by service, the deployed packages that it keeps. Nothing is read or sent for such a service. The inner keys
-	// are those of api.PlanRequest.Packages.
+	// KeepPackages lists, for each service, the deployed packages that it keeps. Nothing is read or uploaded for such a service. The inner maps have
+	// the keys of api.PlanRequest.Packages.
 	KeepPackages map[string]map[string]string
 
-	ignored map[string]ignore.Rules // by directory
+	ignored map[string]ignore.Rules // each package directory's ignore rules
 }
 
-// Load reads and checks the model in dir. It needs no cluster. Mistakes in the model's text are a *ModelError.
+// Load reads and validates the model in dir, without contacting a cluster. Errors in the model's text are returned as a *ModelError.
 func Load(ctx context.Context, dir string, opts LoadOptions) (*Model, error) {
 	if opts.Getenv == nil {
 		opts.Getenv = os.Getenv
@@ -69,7 +68,7 @@ func Load(ctx context.Context, dir string, opts LoadOptions) (*Model, error) {
 	if m.Config, m.Diagnostics = config.Parse(src, source.Known(dir, src)); m.Diagnostics.HasErrors() {
 		return nil, &ModelError{Diagnostics: m.Diagnostics, Source: src}
 	}
-	if m.ignored, m.Warnings, err = ignoreRules(dir, m.Config); err != nil {
+	if m.ignored, m.Warnings, err = loadIgnoreRules(dir, m.Config); err != nil {
 		return nil, err
 	}
 	return m, nil

@@ -8,14 +8,14 @@ import (
 	"github.com/isonomia-mesh/isonomia/model/config"
 )
 
-// storePath sends a package from this machine's Nix store.
-func (s *shipment) storePath(ctx context.Context, svc *config.Service, pkg config.Package) (string, error) {
+// uploadNixPackage uploads a package from this machine's Nix store.
+func (s *modelUpload) uploadNixPackage(ctx context.Context, svc *config.Service, pkg config.Package) (string, error) {
 	files, err := openStorePath(ctx, pkg.Location, svc.HasClosure())
 	if err != nil {
 		return "", packageError(svc, err)
 	}
 	defer files.Close()
-	return s.send(ctx, svc, upload.Scan(files, nil))
+	return s.sendObjects(ctx, svc, upload.Scan(files, nil))
 }
 
 func openStorePath(ctx context.Context, path string, withClosure bool) (upload.Dir, error) {

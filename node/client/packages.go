@@ -25,16 +25,16 @@ import (
 
 // UploadOptions configure Client.Upload.
 type UploadOptions struct {
-	System  string // the default is the one that the model names, else api.DefaultSystem
+	System  string // defaults to the system that the model names, or else api.DefaultSystem
 	Rebuild bool   // run all builds, even if nothing changed
-	// InsecureRegistries may be used with a login over plain HTTP: HOST[:PORT], separated by commas.
+	// InsecureRegistries lists the registries to which credentials may be sent over plain HTTP, as comma-separated HOST[:PORT].
 	InsecureRegistries string
 }
 
-// Upload sends the node what it lacks of a model's packages and images, and has the cluster run their builds. It returns
-// the Change that deploys the model. An upload that breaks off is resumed.
+// Upload sends the node the parts of a model's packages and images that it lacks, and has the cluster run their builds. It returns the Change that
+// deploys the model. An interrupted upload is resumed.
 func (c *Client) Upload(ctx context.Context, m *Model, opts UploadOptions) (*Change, error) {
-	s := &shipment{Client: c, model: m, system: cmp.Or(opts.System, m.Config.System, api.DefaultSystem), rebuild: opts.Rebuild,
+	s := &modelUpload{Client: c, model: m, system: cmp.Or(opts.System, m.Config.System, api.DefaultSystem), rebuild: opts.Rebuild,
 		insecure: opts.InsecureRegistries, outages: map[string]error{},
 		remote: pack.RemoteStore(c.API), cache: cmp.Or(c.CacheDir, pack.CacheDir(os.Getenv)),
 		trees: map[string]string{}, sent: map[string]string{}, images: map[string]pack.Known{},
@@ -42,13 +42,13 @@ func (c *Client) Upload(ctx context.Context, m *Model, opts UploadOptions) (*Cha
 	services, _ := m.Config.BuildOrder()
 	for _, svc := range services {
 		if kept, keeps := m.KeepPackages[svc.Name]; keeps {
-			if err := s.keep(ctx, svc, kept); err != nil {
+			if err := s.reuseDeployedPackages(ctx, svc, kept); err != nil {
 				return nil, cmp.Or(ctx.Err(), err)
 			}
 			continue
 		}
 		for _, pkg := range svc.Packages {
-			if err := s.add(ctx, svc, pkg); err != nil {
+			if err := s.uploadAndBuild(ctx, svc, pkg); err != nil {
 				return nil, cmp.Or(ctx.Err(), err)
 			}
 		}
@@ -59,8 +59,8 @@ func (c *Client) Upload(ctx context.Context, m *Model, opts UploadOptions) (*Cha
 	return &Change{Request: api.PlanRequest{System: s.system, Kind: api.KindDeploy, Files: m.Source.Files, Packages: s.trees, Images: s.versions}, Warnings: s.notes}, nil
 }
 
-// shipment is one call of Upload.
-type shipment struct {
+// modelUpload holds the state of one call of Client.Upload.
+type modelUpload struct {
 	*Client
 	model   *Model
 	system  string
@@ -68,22 +68,22 @@ type shipment struct {
 	remote  *pack.Remote
 	cache   string
 
-	insecure string           // see UploadOptions
-	outages  map[string]error // by registry, so that each is waited for once
+	insecure string           // see UploadOptions.InsecureRegistries
+	outages  map[string]error // the errors of unreachable registries, so that each times out only once
 
-	trees   map[string]string     // the result, by config.PackageKey
-	sent    map[string]string     // trees by location: services with the same package share one scan
-	images  map[string]pack.Known // by name and system
-	objects int                   // sent so far
-	members []api.Member          // nil: not asked for yet
-	notes   []string              // for the plan
+	trees   map[string]string     // the resulting package IDs, by config.PackageKey
+	sent    map[string]string     // package IDs by location, so that a shared package is scanned only once
+	images  map[string]pack.Known // uploaded images, by name and platform
+	objects int                   // the number of objects sent so far
+	members []api.Member          // nil until clusterMembers has fetched them
+	notes   []string              // warnings for the plan
 
-	described map[string]api.ImageVersion // by tree id: the images that were read
-	versions  map[string]api.ImageVersion // the result, with the keys of trees
+	described map[string]api.ImageVersion // the versions of the images that were read, by package ID
+	versions  map[string]api.ImageVersion // the resulting image versions, with the same keys as trees
 }
 
-// keep gives a service its deployed packages.
-func (s *shipment) keep(ctx context.Context, svc *config.Service, trees map[string]string) error {
+// reuseDeployedPackages adds a service's deployed packages to the result, and checks that the cluster still has its image.
+func (s *modelUpload) reuseDeployedPackages(ctx context.Context, svc *config.Service, trees map[string]string) error {
 	maps.Copy(s.trees, trees)
 	for _, pkg := range svc.Packages {
 		for key, id := range trees {
@@ -101,17 +101,17 @@ func (s *shipment) keep(ctx context.Context, svc *config.Service, trees map[stri
 			if err != nil {
 				return imageError(svc, pkg, err)
 			}
-			s.noteImage(svc, pkg, pack.Known{Tree: id, Said: declared})
+			s.recordImage(svc, pkg, pack.Known{Tree: id, Said: declared})
 		}
 	}
 	return nil
 }
 
-func (s *shipment) add(ctx context.Context, svc *config.Service, pkg config.Package) error {
+func (s *modelUpload) uploadAndBuild(ctx context.Context, svc *config.Service, pkg config.Package) error {
 	if pkg.Image {
-		return s.image(ctx, svc, pkg)
+		return s.uploadImage(ctx, svc, pkg)
 	}
-	id, err := s.bring(ctx, svc, pkg)
+	id, err := s.uploadPackage(ctx, svc, pkg)
 	if err != nil {
 		return err
 	}
@@ -119,7 +119,7 @@ func (s *shipment) add(ctx context.Context, svc *config.Service, pkg config.Pack
 		s.trees[pkg.Key(svc.Name)] = id
 		return nil
 	}
-	members, err := s.nodes(ctx)
+	members, err := s.clusterMembers(ctx)
 	if err != nil {
 		return err
 	}
@@ -128,10 +128,10 @@ func (s *shipment) add(ctx context.Context, svc *config.Service, pkg config.Pack
 	return err
 }
 
-// bring sends a package, unless another service has the same.
-func (s *shipment) bring(ctx context.Context, svc *config.Service, pkg config.Package) (string, error) {
+// uploadPackage uploads a package and returns its ID. A package that several services share is uploaded only once.
+func (s *modelUpload) uploadPackage(ctx context.Context, svc *config.Service, pkg config.Package) (string, error) {
 	if pkg.InNixStore() {
-		return s.storePath(ctx, svc, pkg)
+		return s.uploadNixPackage(ctx, svc, pkg)
 	}
 	path := filepath.Join(s.model.Dir, filepath.FromSlash(pkg.Location))
 	if pkg.Remote() {
@@ -141,7 +141,7 @@ func (s *shipment) bring(ctx context.Context, svc *config.Service, pkg config.Pa
 	if id, ok := s.sent[key]; ok {
 		return id, nil
 	}
-	files, err := s.open(ctx, svc, pkg, path)
+	files, err := s.openPackage(ctx, svc, pkg, path)
 	if err != nil {
 		return "", err
 	}
@@ -149,18 +149,18 @@ func (s *shipment) bring(ctx context.Context, svc *config.Service, pkg config.Pa
 	scan := upload.Scan(files, func(rel string, isDir bool) bool {
 		return s.model.ignored[path].Skips(rel, isDir) || s.model.Skip != nil && s.model.Skip(path, rel, isDir)
 	})
-	s.sent[key], err = s.send(ctx, svc, scan)
+	s.sent[key], err = s.sendObjects(ctx, svc, scan)
 	return s.sent[key], err
 }
 
-// open downloads or finds a package, and unpacks it if it is an archive.
-func (s *shipment) open(ctx context.Context, svc *config.Service, pkg config.Package, path string) (upload.Dir, error) {
+// openPackage returns a package's files. It downloads the package if it is a URL, and unpacks it if it is an archive.
+func (s *modelUpload) openPackage(ctx context.Context, svc *config.Service, pkg config.Package, path string) (upload.Dir, error) {
 	err := source.CheckPackage(s.model.Dir, svc, pkg)
 	if err != nil {
 		return nil, err
 	}
 	if pkg.Remote() {
-		m := s.begin("getting the package of " + svc.Name)
+		m := s.beginTask("getting the package of " + svc.Name)
 		path, err = pack.Download(ctx, s.cache, pkg.Location, pkg.Digest, m.set)
 		m.end()
 		if err != nil {
@@ -216,11 +216,11 @@ func downloadError(svc *config.Service, pkg config.Package, err error) error {
 	return e
 }
 
-// send sends the objects that the node lacks. An upload that breaks off is resumed.
-func (s *shipment) send(ctx context.Context, svc *config.Service, scan upload.Scanner) (string, error) {
-	m := s.begin("sending " + svc.Name)
+// sendObjects uploads the objects of a package that the node lacks, and returns the package's ID. It resumes after an interruption.
+func (s *modelUpload) sendObjects(ctx context.Context, svc *config.Service, scan upload.Scanner) (string, error) {
+	m := s.beginTask("sending " + svc.Name)
 	defer m.end()
-	var lacking, left atomic.Int64 // objects: at first, and at the furthest
+	var lacking, left atomic.Int64 // objects to send: at the start, and the fewest remaining so far
 	left.Store(math.MaxInt64)
 	defer poll.Report(ctx, s.note, func(context.Context) string {
 		if all := lacking.Load(); all > 0 {
@@ -228,7 +228,7 @@ func (s *shipment) send(ctx context.Context, svc *config.Service, scan upload.Sc
 		}
 		return ""
 	})()
-	for again := s.newRetry(0); ; {
+	for again := s.newBackoff(0); ; {
 		before := left.Load()
 		root, err := upload.Package(ctx, scan, s.remote, func(sent, total int) {
 			left.Store(min(left.Load(), int64(total-sent)))
@@ -244,7 +244,7 @@ func (s *shipment) send(ctx context.Context, svc *config.Service, scan upload.Sc
 		}
 		if left.Load() < before {
 			s.note(asAPIError(err).Message + "; trying to resume the upload.")
-			again = s.newRetry(resumePatience)
+			again = s.newBackoff(resumeTransferTimeout)
 		}
 		if !again.wait(ctx) {
 			return "", err
@@ -252,11 +252,11 @@ func (s *shipment) send(ctx context.Context, svc *config.Service, scan upload.Sc
 	}
 }
 
-// packageError returns the node's error unchanged, and reports a local error as a problem of the model.
+// packageError returns an error from the node unchanged, and reports a local error as an error in the model.
 func packageError(svc *config.Service, err error) error {
 	var said *api.Error
 	var here *tree.EntryError
-	if errors.As(err, &here) && !errors.Is(here, context.Canceled) { // a file that fails here breaks the connection too
+	if errors.As(err, &here) && !errors.Is(here, context.Canceled) { // prefer the local file error, which also causes a connection error
 		err = here
 	} else if errors.As(err, &said) {
 		return said
@@ -264,9 +264,9 @@ func packageError(svc *config.Service, err error) error {
 	return source.Invalid(config.Line(svc.Range), "package of service %q: %v", svc.Name, err)
 }
 
-// build runs a service's build on a node of the package's platform.
-func (s *shipment) build(ctx context.Context, svc *config.Service, pkg config.Package, from string) (string, error) {
-	defer s.begin("building " + svc.Name).end()
+// build runs a service's build on a node of the package's platform, and returns the ID of the resulting package.
+func (s *modelUpload) build(ctx context.Context, svc *config.Service, pkg config.Package, from string) (string, error) {
+	defer s.beginTask("building " + svc.Name).end()
 	req := api.BuildRequest{System: s.system, Service: svc.Name, Source: from, Command: svc.Build.Command, Env: svc.Build.Env,
 		Timeout: svc.Build.Timeout, Rebuild: s.rebuild, Network: svc.Build.Network, For: pkg.System, Pinned: s.model.Config.Distribution.Pin[svc.Name]}
 	for _, required := range svc.Requires {

@@ -10,24 +10,24 @@ import (
 	"github.com/isonomia-mesh/isonomia/node/api"
 )
 
-// Progress has the callbacks of a Client. Each may be nil. They may be called from several goroutines, but not after
-// the method has returned. Text from builds and services may contain control characters.
+// Progress holds a Client's callbacks, any of which may be nil. They may be called from several goroutines, but never after the Client's method has
+// returned. Text from builds and services may contain control characters.
 type Progress struct {
-	// Note gets a sentence for people, for example that a connection broke and is tried again.
+	// Note receives messages for the user, for example that a connection broke and is being retried.
 	Note func(text string)
-	// Task is called when a download, an upload or a build begins, advances and ends. They run one after another.
+	// Task is called when a download, upload or build begins, advances and ends. Only one task runs at a time.
 	Task func(Task)
-	// Build gets the log of a build, and then its result.
+	// Build receives the log of a build, and then its result.
 	Build func(service string, event api.BuildEvent)
-	// Status gets each change of a deployment that is watched.
+	// Status receives each status change of a deployment that is being watched.
 	Status func(api.WatchEvent)
-	// Output gets what a job writes during a change of api.KindRun.
+	// Output receives a job's output during a change of kind api.KindRun.
 	Output func(api.LogLine)
 }
 
-// Task is the state of a download, an upload or a build.
+// Task is the progress of a download, an upload or a build.
 type Task struct {
-	Name        string // for people: "sending web"
+	Name        string // a description for the user, such as "sending web"
 	Done, Total int64  // Total is 0 if unknown
 	Ended       bool
 }
@@ -40,32 +40,32 @@ func notify[T any](callback func(T), value T) {
 
 func (c *Client) note(text string) { notify(c.Progress.Note, text) }
 
-// meter reports on one Task.
-type meter struct {
+// taskMeter reports the progress of one Task to the Progress.Task callback.
+type taskMeter struct {
 	name     string
 	callback func(Task)
 }
 
-func (c *Client) begin(task string) meter {
-	m := meter{task, c.Progress.Task}
+func (c *Client) beginTask(task string) taskMeter {
+	m := taskMeter{task, c.Progress.Task}
 	m.set(0, 0)
 	return m
 }
 
-func (m meter) set(done, total int64) {
+func (m taskMeter) set(done, total int64) {
 	notify(m.callback, Task{Name: m.name, Done: done, Total: total})
 }
-func (m meter) end() { notify(m.callback, Task{Name: m.name, Ended: true}) }
+func (m taskMeter) end() { notify(m.callback, Task{Name: m.name, Ended: true}) }
 
-// noteTransfers reports the transfers between nodes that a deployment waits for. stop returns the last description.
-func (c *Client) noteTransfers(ctx context.Context, system string) (stop func() (last string)) {
+// reportTransfers periodically reports the transfers between nodes that a deployment waits for. stop returns the last report.
+func (c *Client) reportTransfers(ctx context.Context, system string) (stop func() (last string)) {
 	return poll.Report(ctx, c.note, func(ctx context.Context) string {
-		all, _ := c.API.Transfers(ctx, system) // a node of an earlier release cannot tell
+		all, _ := c.API.Transfers(ctx, system) // ignore errors, because a node of an earlier release lacks this route
 		return describeTransfers(all)
 	})
 }
 
-const shownTransfers = 3 // in one line
+const maxShownTransfers = 3 // the most transfers listed in one progress line
 
 func describeTransfers(all []api.Transfer) string {
 	var parts []string
@@ -74,8 +74,8 @@ func describeTransfers(all []api.Transfer) string {
 			parts = append(parts, words.OneLine(fmt.Sprintf("copying a %s to %s: %s of %s", t.Kind, t.Node, words.ByteSize(t.Done), words.ByteSize(t.Total))))
 		}
 	}
-	if more := len(parts) - shownTransfers; more > 0 {
-		parts = append(parts[:shownTransfers], fmt.Sprintf("and %d more", more))
+	if more := len(parts) - maxShownTransfers; more > 0 {
+		parts = append(parts[:maxShownTransfers], fmt.Sprintf("and %d more", more))
 	}
 	return strings.Join(parts, "; ")
 }

@@ -7,50 +7,50 @@ import (
 	"github.com/isonomia-mesh/isonomia/node/api"
 )
 
-// How long things are tried again.
+// How long the client retries in different situations.
 const (
-	// replyPatience is for a proposal whose reply was lost. It exceeds a failover and an agent restart.
-	replyPatience = 20 * time.Second
-	// watchPatience is for a node to come back.
-	watchPatience = 30 * time.Second
-	// resumePatience is for a transfer that broke off, from its last progress.
-	resumePatience = 2 * time.Minute
-	// alivePatience is for an instance to look healthy: an agent that has just started has not checked it yet.
-	alivePatience = 5 * time.Second
+	// lostReplyTimeout is how long to resend a proposal whose reply was lost. It is longer than a leader election or an agent restart.
+	lostReplyTimeout = 20 * time.Second
+	// nodeReturnTimeout is how long to wait for an unreachable node to come back.
+	nodeReturnTimeout = 30 * time.Second
+	// resumeTransferTimeout is how long to retry an interrupted transfer, counted from its last progress.
+	resumeTransferTimeout = 2 * time.Minute
+	// instanceHealthyTimeout is how long to wait for an instance to be reported healthy, since a newly started agent has not checked it yet.
+	instanceHealthyTimeout = 5 * time.Second
 )
 
-// isTransient reports whether an error may pass with an election or a restart.
+// isTransient reports whether an error may go away after a leader election or an agent restart.
 func isTransient(err error) bool {
 	code := api.CodeOf(err)
 	return code == api.CodeUnreachable || code == api.CodeNoQuorum
 }
 
-// retry is an exponential backoff with a deadline.
-type retry struct {
+// backoff is an exponential backoff with a deadline.
+type backoff struct {
 	until time.Time
 	pause time.Duration
 }
 
 const (
-	firstPause = 100 * time.Millisecond
-	lastPause  = 2 * time.Second
+	firstRetryDelay = 100 * time.Millisecond
+	maxRetryDelay   = 2 * time.Second
 )
 
-func (c *Client) newRetry(patience time.Duration) *retry {
+func (c *Client) newBackoff(patience time.Duration) *backoff {
 	if c.MaxRetryTime > 0 {
 		patience = min(patience, c.MaxRetryTime)
 	}
-	return &retry{until: time.Now().Add(patience), pause: firstPause}
+	return &backoff{until: time.Now().Add(patience), pause: firstRetryDelay}
 }
 
-// wait pauses before the next attempt, and reports whether to make one.
-func (r *retry) wait(ctx context.Context) bool {
+// wait sleeps before the next attempt. It returns false if the deadline has passed or ctx has ended.
+func (r *backoff) wait(ctx context.Context) bool {
 	if time.Now().After(r.until) {
 		return false
 	}
 	timer := time.NewTimer(r.pause)
 	defer timer.Stop()
-	r.pause = min(2*r.pause, lastPause)
+	r.pause = min(2*r.pause, maxRetryDelay)
 	select {
 	case <-ctx.Done():
 		return false

@@ -10,24 +10,23 @@ import (
 	"github.com/isonomia-mesh/isonomia/node/api"
 )
 
-// jobLook is the interval at which a running job is polled.
-const jobLook = 200 * time.Millisecond
+const jobPollInterval = 200 * time.Millisecond
 
-// watchRun passes on the output of a job until its run ends. The event's outcome is that of the run.
+// watchRun forwards a job's output until its run ends. The returned event has the run's outcome.
 func (c *Client) watchRun(ctx context.Context, d *Deployment) (api.WatchEvent, error) {
-	for again := c.newRetry(watchPatience); ctx.Err() == nil; wait.For(ctx, jobLook) {
+	for again := c.newBackoff(nodeReturnTimeout); ctx.Err() == nil; wait.For(ctx, jobPollInterval) {
 		look := time.Now()
 		status, err := c.API.Status(ctx, d.System, false)
 		if err == nil && c.Progress.Output != nil {
-			err = c.passOutput(ctx, d) // after the status, so that a finished job's output is complete
+			err = c.forwardJobOutput(ctx, d) // read after the status, so that a finished job's output is complete
 		}
 		if err != nil && !again.wait(ctx) && ctx.Err() == nil {
-			return api.WatchEvent{}, amended(err, "", "the job keeps running; see isonomia status on another node")
+			return api.WatchEvent{}, amendError(err, "", "the job keeps running; see isonomia status on another node")
 		}
 		if err != nil || status.Generation < d.Generation {
 			continue
 		}
-		again = c.newRetry(watchPatience)
+		again = c.newBackoff(nodeReturnTimeout)
 		if outcome, err := runOutcome(status, d.Services[0], d.Generation); outcome != "" {
 			return api.WatchEvent{Status: status, Outcome: outcome, Done: true}, err
 		}
@@ -36,7 +35,7 @@ func (c *Client) watchRun(ctx context.Context, d *Deployment) (api.WatchEvent, e
 	return api.WatchEvent{}, ctx.Err()
 }
 
-// runOutcome returns "" while the run goes on.
+// runOutcome returns the outcome of a job's run in the given generation, or "" while it is still running.
 func runOutcome(status api.Status, job string, generation uint64) (string, error) {
 	i := slices.IndexFunc(status.Instances, func(in api.Instance) bool {
 		return in.Service == job && in.Run != nil && in.Run.Generation == generation
@@ -52,37 +51,37 @@ func runOutcome(status api.Status, job string, generation uint64) (string, error
 		Err: api.Error{Code: api.CodeFailed, Where: job, Message: fmt.Sprintf("job %s failed on %s: %s", job, in.Node, in.Run.Reason)}}
 }
 
-// logPlaces records how much of a log was shown.
-type logPlaces struct {
-	since   time.Time // all earlier lines were shown
-	streams map[string]logPlace
+// logCursor records how much of a job's log has been passed on.
+type logCursor struct {
+	since   time.Time // all lines before this time were passed on
+	streams map[string]logPosition
 }
 
-// logPlace is a time, and how many lines of a stream with that time were shown.
-type logPlace struct {
+// logPosition is a position in a log stream: a timestamp, and the number of lines seen with exactly that timestamp.
+type logPosition struct {
 	at    time.Time
 	lines int
 }
 
-// streamLag is how far stdout and stderr may lag behind each other in a log.
-const streamLag = 5 * time.Second
+// maxStreamLag is how far stdout and stderr may lag behind each other in a log.
+const maxStreamLag = 5 * time.Second
 
-// endOfLog returns where a job's log ends, by the clock of the job's node.
+// endOfLog returns the time just after the last line of a job's log, by the clock of the job's node.
 func (c *Client) endOfLog(ctx context.Context, system, job string) (end time.Time) {
 	for line, err := range c.API.Logs(ctx, api.LogQuery{System: system, Service: job, Tail: 1}) {
-		if err == nil { // else earlier runs are shown, too
+		if err == nil { // on an error, the output of earlier runs is shown too
 			end = line.At.Add(time.Nanosecond)
 		}
 	}
 	return end
 }
 
-// passOutput passes on the lines of the job that were not shown yet.
-func (c *Client) passOutput(ctx context.Context, d *Deployment) error {
+// forwardJobOutput passes the job's new lines to Progress.Output.
+func (c *Client) forwardJobOutput(ctx context.Context, d *Deployment) error {
 	if d.output.streams == nil {
-		d.output.streams = map[string]logPlace{"stdout": {}, "stderr": {}}
+		d.output.streams = map[string]logPosition{"stdout": {}, "stderr": {}}
 	}
-	read := map[string]logPlace{}
+	read := map[string]logPosition{}
 	for line, err := range c.API.Logs(ctx, api.LogQuery{System: d.System, Service: d.Services[0], Tail: -1, Since: d.output.since}) {
 		if err != nil {
 			return err
@@ -93,8 +92,8 @@ func (c *Client) passOutput(ctx context.Context, d *Deployment) error {
 			continue
 		}
 		c.Progress.Output(line)
-		if d.output.streams[line.Stream] = place; line.At.Sub(d.output.since) > streamLag {
-			d.output.since = line.At.Add(-streamLag)
+		if d.output.streams[line.Stream] = place; line.At.Sub(d.output.since) > maxStreamLag {
+			d.output.since = line.At.Add(-maxStreamLag)
 		}
 	}
 	return nil

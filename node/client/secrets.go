@@ -12,8 +12,8 @@ import (
 	"github.com/isonomia-mesh/isonomia/node/api"
 )
 
-// compare finds what a change brings that the cluster does not have yet.
-func (c *Client) compare(ctx context.Context, ch *Change) (api.Differences, error) {
+// compareWithCluster returns which of a change's secrets and project files differ from those in the cluster.
+func (c *Client) compareWithCluster(ctx context.Context, ch *Change) (api.Differences, error) {
 	req := api.CompareRequest{System: cmp.Or(ch.Request.System, api.DefaultSystem), Secrets: map[string][]byte{}}
 	for name, value := range ch.Secrets {
 		req.Secrets[name] = []byte(value)
@@ -31,7 +31,7 @@ func (c *Client) compare(ctx context.Context, ch *Change) (api.Differences, erro
 	return differences, err
 }
 
-// compareByRevealing is for a node of an earlier release, which cannot compare.
+// compareByRevealing fetches the secrets and compares them locally, for a node of an earlier release that has no route for comparing.
 func (c *Client) compareByRevealing(ctx context.Context, req api.CompareRequest) (api.Differences, error) {
 	differences := api.Differences{Project: req.Project != nil}
 	for _, name := range state.SortedKeys(req.Secrets) {
@@ -46,29 +46,29 @@ func (c *Client) compareByRevealing(ctx context.Context, req api.CompareRequest)
 	return differences, nil
 }
 
-// planWithSecrets plans a change as if its secrets were set, and returns what the cluster does not have yet.
+// planWithSecrets plans a change as if its secrets were already set, and returns which secrets and project files differ from the cluster's.
 func (c *Client) planWithSecrets(ctx context.Context, ch *Change) (plan api.Plan, differences api.Differences, err error) {
-	if differences, err = c.compare(ctx, ch); err != nil {
+	if differences, err = c.compareWithCluster(ctx, ch); err != nil {
 		return plan, differences, err
 	}
 	req, unset := ch.Request, differences.Secrets
 	req.NewSecrets = slices.Concat(req.NewSecrets, unset)
 	plan, err = c.API.Plan(ctx, req)
-	if bringsSecrets(plan) && len(unset) > 0 {
+	if sendsSecretsWithDeploy(plan) && len(unset) > 0 {
 		plan.Warnings = append(plan.Warnings, "the deploy sets these secrets, and reverts them if it fails: "+strings.Join(unset, ", "))
 	} else if len(unset) > 0 {
 		plan.Warnings = append(plan.Warnings, "the deploy sets these secrets, and a rollback does not revert them: "+strings.Join(unset, ", "))
 	}
-	plan.Warnings, plan.SelfContained = append(plan.Warnings, ch.Warnings...), false // the mark is for earlier releases
+	plan.Warnings, plan.SelfContained = append(plan.Warnings, ch.Warnings...), false // only earlier releases use SelfContained
 	return plan, differences, err
 }
 
-// bringsSecrets reports whether the deploy request has the secrets. An empty plan makes no generation that could fail.
-func bringsSecrets(plan api.Plan) bool { return plan.TakesSecrets && !plan.Empty }
+// sendsSecretsWithDeploy reports whether the secrets travel in the deploy request. They do not for an empty plan, which creates no generation.
+func sendsSecretsWithDeploy(plan api.Plan) bool { return plan.TakesSecrets && !plan.Empty }
 
-// setSecrets sets the secrets of an approved plan that does not bring them.
+// setSecrets sets an approved plan's secrets with separate requests, for a deploy request that cannot carry them.
 func (c *Client) setSecrets(ctx context.Context, ch *Change, plan api.Plan, names []string) error {
-	if len(plan.Strangers) > 0 && !ch.Replace { // the leader would refuse that too, but after the secrets were overwritten
+	if len(plan.Strangers) > 0 && !ch.Replace { // the leader would refuse this too, but only after the secrets were overwritten
 		return &api.Error{Code: api.CodeConflict, Message: "this deployment has nothing to do with " + strings.Join(plan.Strangers, ", ") + ", which are running now, and which it would stop",
 			Hint: "Deploy it as another system with --system NAME, or add --replace."}
 	}
@@ -81,28 +81,29 @@ func (c *Client) setSecrets(ctx context.Context, ch *Change, plan api.Plan, name
 	return nil
 }
 
-// covers reports whether a plan does nothing to services or ingresses that an approved one does not. approved may be nil.
-func covers(approved *api.Plan, plan api.Plan) bool {
+// isCoveredByApproval reports whether plan changes no service or ingress beyond what the approved plan does. approved may be nil.
+func isCoveredByApproval(approved *api.Plan, plan api.Plan) bool {
 	return approved != nil && reflect.DeepEqual(approved.Ingress, plan.Ingress) && !slices.ContainsFunc(plan.Changes, func(a api.Change) bool {
 		return !slices.ContainsFunc(approved.Changes, func(b api.Change) bool { return a.Service == b.Service && a.Action == b.Action })
 	})
 }
 
-// approval gets consent for the plans of one change.
-type approval struct {
+// planApprover plans one change, possibly several times, and gets approval for each plan.
+type planApprover struct {
 	*Client
 	change *Change
-	// withSecrets is the plan for which secrets were set. The cluster restarts their users by itself, which makes that plan stale.
+	// withSecrets is the approved plan whose secrets have been set. The cluster then restarts the services that use them, which makes that plan
+	// stale.
 	withSecrets *api.Plan
-	// brought are the secrets for the request of the last plan.
-	brought map[string][]byte
-	// updatesProject says that the change has another project than the cluster had at the last plan.
+	// requestSecrets are the secrets to send in the deploy request for the last plan.
+	requestSecrets map[string][]byte
+	// updatesProject is true if, at the last plan, the change's Compose project differed from the one stored in the cluster.
 	updatesProject bool
 }
 
-// next plans and asks. Only then does it set the secrets.
-func (a *approval) next(ctx context.Context) (api.Plan, error) {
-	a.brought = map[string][]byte{}
+// nextApprovedPlan makes a plan and asks for approval. It sets secrets only after the approval.
+func (a *planApprover) nextApprovedPlan(ctx context.Context) (api.Plan, error) {
+	a.requestSecrets = map[string][]byte{}
 	plan, differences, err := a.planWithSecrets(ctx, a.change)
 	if err != nil {
 		return plan, err
@@ -112,15 +113,15 @@ func (a *approval) next(ctx context.Context) (api.Plan, error) {
 	if a.withSecrets != nil && len(unset) > 0 {
 		return plan, &api.Error{Code: api.CodeConflict, Message: "somebody else has just set the secret " + unset[0], Hint: "See isonomia secret history " + unset[0] + "."}
 	}
-	if a.change.Approve != nil && (len(unset) > 0 || !plan.Empty && plan.Settled == nil && !covers(a.withSecrets, plan)) {
+	if a.change.Approve != nil && (len(unset) > 0 || !plan.Empty && plan.Settled == nil && !isCoveredByApproval(a.withSecrets, plan)) {
 		err = a.change.Approve(plan)
 	}
 	if err != nil || len(unset) == 0 {
 		return plan, err
 	}
-	if bringsSecrets(plan) {
+	if sendsSecretsWithDeploy(plan) {
 		for _, name := range unset {
-			a.brought[name] = []byte(a.change.Secrets[name])
+			a.requestSecrets[name] = []byte(a.change.Secrets[name])
 		}
 		return plan, nil
 	}
@@ -128,5 +129,5 @@ func (a *approval) next(ctx context.Context) (api.Plan, error) {
 		return plan, err
 	}
 	a.withSecrets = &plan
-	return a.next(ctx)
+	return a.nextApprovedPlan(ctx)
 }

@@ -12,35 +12,34 @@ import (
 	"github.com/isonomia-mesh/isonomia/node/api"
 )
 
-// Watch waits for the end of a deployment, also through a change of leader or a restart of the node, and returns the last
-// event. The error is nil if the deployment worked, and a *ServiceError if an instance made it fail. After a failure
-// Watch waits until what ran before is back.
+// Watch waits for a deployment to end, even across a leader change or a node restart, and returns the last event. The error is nil on success, and a
+// *ServiceError if an instance caused the failure. After a failure, Watch also waits for the rollback.
 func (c *Client) Watch(ctx context.Context, d *Deployment) (api.WatchEvent, error) {
 	if d.Kind == api.KindRun && len(d.Services) > 0 {
 		return c.watchRun(ctx, d)
 	}
-	defer c.noteTransfers(ctx, d.System)()
+	defer c.reportTransfers(ctx, d.System)()
 	w := &watcher{Client: c, d: d}
 	if err := w.stream(ctx); err != nil {
 		return w.last, cmp.Or(ctx.Err(), err)
 	}
 	if len(d.Services) > 0 {
-		return w.last, w.adjustmentError()
+		return w.last, w.serviceChangeError()
 	}
 	return w.last, w.outcomeError()
 }
 
-// watcher is one call of Watch.
+// watcher holds the state of one call of Client.Watch.
 type watcher struct {
 	*Client
 	d      *Deployment
 	last   api.WatchEvent
-	failed *api.Instance // the newest that gave up; it may be gone from the status by the time the outcome is known
+	failed *api.Instance // the most recently failed instance, which may be gone from the status by the time the outcome is known
 }
 
-// stream reads events until the last one, and reconnects when the connection breaks.
+// stream reads a deployment's events until the last one, and reconnects if the connection breaks.
 func (w *watcher) stream(ctx context.Context) (err error) {
-	for broken, again := false, w.newRetry(watchPatience); ; broken = true {
+	for broken, again := false, w.newBackoff(nodeReturnTimeout); ; broken = true {
 		for ev, watchErr := range w.API.Watch(ctx, w.d.System, w.d.Intent) {
 			if err = watchErr; err != nil {
 				break
@@ -48,8 +47,8 @@ func (w *watcher) stream(ctx context.Context) (err error) {
 			if broken {
 				w.note("The node is responding again.")
 			}
-			broken, again = false, w.newRetry(watchPatience)
-			if w.observe(ev) {
+			broken, again = false, w.newBackoff(nodeReturnTimeout)
+			if w.handleEvent(ev) {
 				return nil
 			}
 		}
@@ -60,17 +59,17 @@ func (w *watcher) stream(ctx context.Context) (err error) {
 			w.note(asAPIError(err).Message + "; trying again. The deployment continues in the cluster.")
 		}
 		if !again.wait(ctx) {
-			return amended(err, "; the deployment continues in the cluster", "watch from another node: isonomia status --node SOCKET")
+			return amendError(err, "; the deployment continues in the cluster", "watch from another node: isonomia status --node SOCKET")
 		}
 	}
 }
 
-// observe reports whether an event is the last one.
-func (w *watcher) observe(ev api.WatchEvent) bool {
+// handleEvent records an event, passes it to Progress.Status, and reports whether it is the last one.
+func (w *watcher) handleEvent(ev api.WatchEvent) bool {
 	over := ev.Done || w.d.Until != nil && w.d.Until(ev)
 	if len(w.d.Services) > 0 {
-		ev.Status = onlyThese(ev.Status, w.d.Services)
-		enough, _ := adjusted(ev.Status, w.d.Generation)
+		ev.Status = filterStatus(ev.Status, w.d.Services)
+		enough, _ := servicesSettled(ev.Status, w.d.Generation)
 		over = over || enough
 	}
 	for i := range ev.Status.Instances {
@@ -83,16 +82,16 @@ func (w *watcher) observe(ev api.WatchEvent) bool {
 	return over
 }
 
-// onlyThese narrows a status to some services.
-func onlyThese(s api.Status, services []string) api.Status {
+// filterStatus returns a status that has only the given services.
+func filterStatus(s api.Status, services []string) api.Status {
 	s.Instances = slices.DeleteFunc(slices.Clone(s.Instances), func(in api.Instance) bool { return !slices.Contains(services, in.Service) })
 	s.Services = slices.DeleteFunc(slices.Clone(s.Services), func(svc api.ServiceStatus) bool { return !slices.Contains(services, svc.Name) })
 	s.Progress = s.Assessed().Progress
 	return s
 }
 
-// adjusted reports whether all services in s have settled in generation, or an instance has failed. It also returns that one.
-func adjusted(s api.Status, generation uint64) (over bool, failed *api.Instance) {
+// servicesSettled reports whether all services in s have settled in generation, or an instance has failed. It returns that instance, if any.
+func servicesSettled(s api.Status, generation uint64) (over bool, failed *api.Instance) {
 	if s.Generation < generation {
 		return false, nil
 	}
@@ -102,19 +101,19 @@ func adjusted(s api.Status, generation uint64) (over bool, failed *api.Instance)
 	return !slices.ContainsFunc(s.Services, func(svc api.ServiceStatus) bool { return !svc.Settled }), nil
 }
 
-func (w *watcher) adjustmentError() error {
-	_, failed := adjusted(w.last.Status, w.d.Generation)
+func (w *watcher) serviceChangeError() error {
+	_, failed := servicesSettled(w.last.Status, w.d.Generation)
 	if failed == nil {
 		return nil
 	}
 	if failed.Container == types.Job {
-		return failure(failed, api.CodeFailed, "the job failed", "")
+		return deploymentError(failed, api.CodeFailed, "the job failed", "")
 	}
 	what := fmt.Sprintf("the new instance of %s does not work, and is being retried", failed.Service)
 	if slices.ContainsFunc(w.last.Status.Instances, func(in api.Instance) bool { return in.Service == failed.Service && in.Phase == api.PhaseActive }) {
 		what += "; the old instance keeps running"
 	}
-	return failure(failed, api.CodeFailed, what, "")
+	return deploymentError(failed, api.CodeFailed, what, "")
 }
 
 func (w *watcher) outcomeError() error {
@@ -126,32 +125,32 @@ func (w *watcher) outcomeError() error {
 		if last.Status.Outcome == api.OutcomeStuck {
 			last.Why = strings.TrimPrefix(last.Why+"; the rollback is stuck too, and is being retried", "; ")
 		}
-		if last.Service != "" { // it may have disappeared before any status showed it
+		if last.Service != "" { // the instance may have disappeared before any status showed it
 			w.failed = &api.Instance{Service: last.Service, Node: last.Node, Output: last.Output}
 		}
-		return withWayBack(failure(w.failed, api.CodeRolledBack, kind+" was rolled back", last.Why), last.WayBack)
+		return withUndoHint(deploymentError(w.failed, api.CodeRolledBack, kind+" was rolled back", last.Why), last.WayBack)
 	case api.OutcomeAborted:
-		return &api.Error{Code: api.CodeAborted, Message: reasoned("the "+kind+" was aborted", last.Why), Hint: last.WayBack}
+		return &api.Error{Code: api.CodeAborted, Message: withReason("the "+kind+" was aborted", last.Why), Hint: last.WayBack}
 	case api.OutcomeSuperseded:
-		return &api.Error{Code: api.CodeConflict, Message: reasoned("another deployment replaced this one", last.Why), Hint: "see isonomia history"}
+		return &api.Error{Code: api.CodeConflict, Message: withReason("another deployment replaced this one", last.Why), Hint: "see isonomia history"}
 	case api.OutcomeStuck:
-		return failure(w.failed, api.CodeFailed, kind+" is stuck, and is being retried", last.Why)
+		return deploymentError(w.failed, api.CodeFailed, kind+" is stuck, and is being retried", last.Why)
 	}
-	return &api.Error{Code: api.CodeFailed, Message: reasoned("the "+kind+" ended as "+last.Outcome, last.Why)}
+	return &api.Error{Code: api.CodeFailed, Message: withReason("the "+kind+" ended as "+last.Outcome, last.Why)}
 }
 
-func withWayBack(err error, wayBack string) error {
+func withUndoHint(err error, wayBack string) error {
 	if e, ok := errors.AsType[*api.Error](err); ok && wayBack != "" {
 		e.Hint += "; " + wayBack
 	}
 	return err
 }
 
-// failure returns the error of a deployment. in is the instance that failed, or nil.
-func failure(in *api.Instance, code, what, why string) error {
+// deploymentError returns the error of a failed deployment. in is the instance that caused the failure, or nil.
+func deploymentError(in *api.Instance, code, what, why string) error {
 	if in == nil {
-		return &api.Error{Code: code, Message: reasoned(what, why), Hint: "see isonomia history, and isonomia events"}
+		return &api.Error{Code: code, Message: withReason(what, why), Hint: "see isonomia history, and isonomia events"}
 	}
 	return &ServiceError{Service: in.Service, Node: in.Node, Output: in.Output,
-		Err: api.Error{Code: code, Message: reasoned(what, cmp.Or(why, in.Reason)), Where: in.Service + " on " + in.Node, Hint: "see isonomia logs " + in.Service}}
+		Err: api.Error{Code: code, Message: withReason(what, cmp.Or(why, in.Reason)), Where: in.Service + " on " + in.Node, Hint: "see isonomia logs " + in.Service}}
 }

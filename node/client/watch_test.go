@@ -26,7 +26,7 @@ func TestAdjusted(t *testing.T) {
 		"it is stopped":         {2, []api.Instance{{Phase: "stopped", StoppedBy: "ann"}}, true, false},
 		"it is not started yet": {2, []api.Instance{{Phase: "prepared"}}, false, false},
 	} {
-		if over, failed := adjusted(api.Status{Generation: k.generation, Instances: k.instances}.Assessed(), 2); over != k.over || (failed != nil) != k.bad {
+		if over, failed := servicesSettled(api.Status{Generation: k.generation, Instances: k.instances}.Assessed(), 2); over != k.over || (failed != nil) != k.bad {
 			t.Errorf("%s: over %t, failed %v", name, over, failed)
 		}
 	}

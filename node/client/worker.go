@@ -9,60 +9,61 @@ import (
 	"github.com/isonomia-mesh/isonomia/node/api"
 )
 
-// route says where a request goes that somebody with a login makes on a worker.
-type route int
+// workerRoute says where to send a request that a logged-in user makes on a worker node: to the worker's socket, or to a manager.
+type workerRoute int
 
 const (
-	socketOnly  route = iota
-	socketFirst       // and with the login if the worker refuses
-	loginFirst        // and to the worker if that fails
-	loginOnly
+	routeSocketOnly  workerRoute = iota
+	routeSocketFirst             // falls back to the login if the worker refuses
+	routeLoginFirst              // falls back to the worker's socket if the login fails
+	routeLoginOnly
 )
 
-// routeOf keeps all answers that the worker would give, also for a login that is revoked or has few rights. After a
-// change the manager is asked first, because the worker may not know of it yet.
-func routeOf(method, path string, changed bool) route {
+// chooseWorkerRoute routes a request so that the user still gets every answer that the worker would give, even if the login is revoked or limited.
+// After a change, it asks the manager first, because the worker may not know of the change yet.
+func chooseWorkerRoute(method, path string, changed bool) workerRoute {
 	switch {
 	case api.ConcernsAskedNode(path):
-		return socketOnly
+		return routeSocketOnly
 	case method == http.MethodPost && (strings.HasSuffix(path, "/plan") || path == "/v1/whatif"):
-		return loginFirst
+		return routeLoginFirst
 	case method != http.MethodGet:
-		return loginOnly
-	case changed, path == "/v1/entrance", path == "/v1/logs", path == "/v1/events", path == "/v1/api-tokens": // a worker answers these in part
-		return loginFirst
+		return routeLoginOnly
+	case changed, path == "/v1/entrance", path == "/v1/logs", path == "/v1/events", path == "/v1/api-tokens": // a worker gives only partial answers to these
+		return routeLoginFirst
 	}
-	return socketFirst
+	return routeSocketFirst
 }
 
-// socketAndLogin sends requests to a node's socket. If the node is a worker of the login's cluster, it sends what that
-// would refuse to a manager instead.
+// socketAndLogin is a transport that sends requests to a node's socket. If the node is a worker in the login's cluster, it sends the requests that
+// the worker would refuse to a manager instead.
 type socketAndLogin struct {
 	socket, login *api.Client
-	cluster       string      // of the login
+	cluster       string      // the ID of the login's cluster
 	changed       atomic.Bool // a change was sent with the login
 }
 
-// needsLogin asks each time, because a worker without a leader grants everything, and may then become a manager.
+// needsLogin reports whether the local node refuses to deploy. It asks each time, because a worker without a leader grants everything, and may then
+// become a manager.
 func (t *socketAndLogin) needsLogin(ctx context.Context) bool {
 	e, err := t.socket.Entrance(ctx)
 	return err == nil && e.Cluster == t.cluster && e.Caller != nil && !e.Caller.MayDeploy
 }
 
 func (t *socketAndLogin) RoundTrip(req *http.Request) (*http.Response, error) {
-	way := routeOf(req.Method, req.URL.Path, t.changed.Load())
+	way := chooseWorkerRoute(req.Method, req.URL.Path, t.changed.Load())
 	switch {
-	case way == socketFirst:
+	case way == routeSocketFirst:
 		resp, err := t.socket.RoundTrip(req)
 		if err != nil || resp.StatusCode != http.StatusForbidden || !t.needsLogin(req.Context()) {
 			return resp, err
 		}
 		_ = resp.Body.Close()
 		return t.login.RoundTrip(req)
-	case way == loginOnly && t.changed.Load(): // the manager has the uploads
-	case way == socketOnly || !t.needsLogin(req.Context()):
+	case way == routeLoginOnly && t.changed.Load(): // stay with the manager, which has the uploads
+	case way == routeSocketOnly || !t.needsLogin(req.Context()):
 		return t.socket.RoundTrip(req)
-	case way == loginFirst:
+	case way == routeLoginFirst:
 		return t.tryLogin(req)
 	}
 	t.changed.Store(true)
@@ -86,7 +87,7 @@ func (t *socketAndLogin) tryLogin(req *http.Request) (*http.Response, error) {
 	return t.socket.RoundTrip(again)
 }
 
-// CloseIdleConnections is called by api.Client.Close.
+// CloseIdleConnections closes both clients. api.Client.Close calls it.
 func (t *socketAndLogin) CloseIdleConnections() {
 	t.socket.Close()
 	t.login.Close()

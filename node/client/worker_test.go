@@ -7,6 +7,7 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/isonomia-mesh/isonomia/internal/testkit"
 	"github.com/isonomia-mesh/isonomia/node/api"
 )
 
@@ -48,9 +49,7 @@ func TestLoginOnAWorker(t *testing.T) {
 		method, path, _ := strings.Cut(c.request, " ")
 		req, _ := http.NewRequestWithContext(t.Context(), method, path, strings.NewReader("{}"))
 		resp, err := both.RoundTrip(req)
-		if err != nil {
-			t.Fatal(err)
-		}
+		testkit.Check(t, err)
 		_ = resp.Body.Close()
 		if got := resp.Header.Get("Server"); got != c.want {
 			t.Errorf("%s on %+v went to the %s", c.request, c.node, got)

@@ -7,6 +7,7 @@ import (
 	"slices"
 	"testing"
 
+	"github.com/isonomia-mesh/isonomia/internal/testkit"
 	"github.com/isonomia-mesh/isonomia/snapshotstore"
 )
 
@@ -31,9 +32,7 @@ func TestATreeLacksOnlyIfNoNodeHasIt(t *testing.T) {
 	keyed := snapshotstore.Options{Keys: [][32]byte{{1}}}
 	holder := objects(t, keyed)
 	held, err := holder.PutState(t.Context(), t.TempDir(), snapshotstore.StateOptions{})
-	if err != nil {
-		t.Fatal(err)
-	}
+	testkit.Check(t, err)
 	gone := snapshotstore.ID{1}.String()
 	nodes := []snapshotstore.Source{askedNode{"n2", objects(t, keyed)}, askedNode{"n3", holder}, askedNode{"n4", nil}}
 	lacking, silent := lackingIn(t.Context(), nodes, []string{held.Root.String(), gone})

@@ -35,7 +35,5 @@ func TestSecretsNeverGoToADisk(t *testing.T) {
 		}
 		return nil
 	})
-	if err != nil {
-		t.Fatal(err)
-	}
+	testkit.Check(t, err)
 }

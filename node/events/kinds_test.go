@@ -13,6 +13,7 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/isonomia-mesh/isonomia/internal/testkit"
 	"github.com/isonomia-mesh/isonomia/model/state"
 )
 
@@ -35,9 +36,7 @@ var computedKinds = map[string][]string{
 func TestKindsAreDocumented(t *testing.T) {
 	t.Parallel()
 	page, err := os.ReadFile("../../docs/appendix/EVENTS.md")
-	if err != nil {
-		t.Fatal(err)
-	}
+	testkit.Check(t, err)
 	used := usedKinds(t)
 	documented := map[string]bool{}
 	for _, row := range regexp.MustCompile("(?m)^\\| `([^|]+)` \\|").FindAllStringSubmatch(string(page), -1) {
@@ -92,9 +91,7 @@ func walkSource(t *testing.T, visit func(ast.Node)) {
 		}
 		return nil
 	})
-	if err != nil {
-		t.Fatal(err)
-	}
+	testkit.Check(t, err)
 }
 
 // kindSource is what the source says about the kinds of events.

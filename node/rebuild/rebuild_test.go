@@ -5,6 +5,7 @@ import (
 	"path/filepath"
 	"testing"
 
+	"github.com/isonomia-mesh/isonomia/internal/testkit"
 	"github.com/isonomia-mesh/isonomia/model/state"
 	"github.com/isonomia-mesh/isonomia/node/api"
 	"github.com/isonomia-mesh/isonomia/node/journal"
@@ -37,18 +38,12 @@ func TestOvertakenKeepsNewestState(t *testing.T) {
 	for _, live := range []*state.State{{}, at(written - 1), at(written + 1)} {
 		dir := t.TempDir()
 		file := journal.File(filepath.Join(dir, "journal.state"))
-		if err := file.Write(at(written)); err != nil {
-			t.Fatal(err)
-		}
+		testkit.Check(t, file.Write(at(written)))
 		r := New(Config{Dir: Dir(dir), Replica: overtaken{state: live}, Journal: file,
 			Restart: func() {}, Emit: func(api.Event) {}, Log: slog.New(slog.DiscardHandler)})
-		if err := r.Run(t.Context()); err != nil {
-			t.Fatal(err)
-		}
+		testkit.Check(t, r.Run(t.Context()))
 		got, err := file.Read()
-		if err != nil {
-			t.Fatal(err)
-		}
+		testkit.Check(t, err)
 		if want := max(written, live.Index); got.Index != want {
 			t.Errorf("with raft at index %d the journal is at %d, want %d", live.Index, got.Index, want)
 		}

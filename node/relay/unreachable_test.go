@@ -5,15 +5,14 @@ import (
 	"testing"
 
 	"github.com/isonomia-mesh/isonomia/internal/net/routing"
+	"github.com/isonomia-mesh/isonomia/internal/testkit"
 	"github.com/isonomia-mesh/isonomia/model/state"
 )
 
 func TestNodeIsRefusedOnlyIfNoWayReachesIt(t *testing.T) {
 	t.Parallel()
 	links, err := net.Listen("tcp", "127.0.0.1:0")
-	if err != nil {
-		t.Fatal(err)
-	}
+	testkit.Check(t, err)
 	defer links.Close()
 	alive, address := false, links.Addr().String()
 	r := New(Config{Node: "here", Known: func() *state.State { return new(state.State) },

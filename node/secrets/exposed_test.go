@@ -3,6 +3,7 @@ package secrets
 import (
 	"testing"
 
+	"github.com/isonomia-mesh/isonomia/internal/testkit"
 	"github.com/isonomia-mesh/isonomia/mesh"
 	"github.com/isonomia-mesh/isonomia/model/state"
 	"github.com/isonomia-mesh/isonomia/node/api"
@@ -11,9 +12,7 @@ import (
 func TestNothingIsSealedForARemovedManager(t *testing.T) {
 	t.Parallel()
 	id, err := mesh.LoadIdentity(t.TempDir())
-	if err != nil {
-		t.Fatal(err)
-	}
+	testkit.Check(t, err)
 	for name, seal := range map[string]func(*Vault) error{
 		"a secret": func(v *Vault) error {
 			_, err := v.Set(t.Context(), api.SecretRequest{System: "shop", Name: "db", Value: []byte("canary")})

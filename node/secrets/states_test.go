@@ -4,6 +4,7 @@ import (
 	"context"
 	"testing"
 
+	"github.com/isonomia-mesh/isonomia/internal/testkit"
 	"github.com/isonomia-mesh/isonomia/mesh"
 	"github.com/isonomia-mesh/isonomia/model/state"
 )
@@ -17,9 +18,7 @@ func TestRemovalReplacesStateKeys(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			id, err := mesh.LoadIdentity(t.TempDir())
-			if err != nil {
-				t.Fatal(err)
-			}
+			testkit.Check(t, err)
 			s := &state.State{Version: state.KeysVersion, Cluster: state.Cluster{ID: "cluster"}}
 			s.Nodes = s.Nodes.Set(id.ID, state.Node{ID: id.ID, Server: true, SealKey: id.SealPub}).Set("gone", state.Node{ID: "gone", Server: test.manager})
 			r := &replica{s: s}
@@ -29,9 +28,7 @@ func TestRemovalReplacesStateKeys(t *testing.T) {
 				AskKey: func(ctx context.Context, component string) (uint64, error) { return v.Grant(ctx, id.ID, component) }})
 			key := func() [32]byte {
 				k, err := v.Key(t.Context(), component)
-				if err != nil {
-					t.Fatal(err)
-				}
+				testkit.Check(t, err)
 				return *k
 			}
 			before := key()

@@ -21,8 +21,6 @@ func TestRoutesAreDocumented(t *testing.T) {
 	login := reflect.TypeFor[remote.Login]()
 	document, err := openapi.Document(t.Context(), openapi.Config{Root: "../..", Groups: groups, StatusOf: statusOf,
 		RawFields: map[string]reflect.Type{"RemoteRequest.Login": login, "BackupSource.Login": login}})
-	if err != nil {
-		t.Fatal(err)
-	}
+	testkit.Check(t, err)
 	testkit.CheckGenerated(t, "openapi.json", `(?s)^.*`, string(document), *update)
 }

@@ -12,21 +12,21 @@ import (
 	"github.com/isonomia-mesh/isonomia/node/internal/net/proxy"
 )
 
-// maxTallyPeriods bounds what another node may ask for.
+// maxTallyPeriods is the most periods of request counts that another node may ask for in one query.
 const maxTallyPeriods = 100
 
-// Tally adds up the recent requests at all nodes that serve an ingress and answer.
+// Tally adds up the recent request counts of all ingress nodes that answer.
 func (n *Server) Tally(ctx context.Context, q health.TallyQuery) health.Tallies {
 	all, _ := n.TallyAll(ctx, q)
 	return all
 }
 
-// tallyPatience is long, because requests matter most on a node that is slow.
-const tallyPatience = 3 * time.Second
+// tallyTimeout is how long to wait for a node's request counts. It is long, because the counts matter most when a node is slow.
+const tallyTimeout = 3 * time.Second
 
-// TallyAll is Tally. complete is false if a node that is up has not answered.
+// TallyAll is like Tally, and also reports whether every node that is up has answered.
 func (n *Server) TallyAll(ctx context.Context, q health.TallyQuery) (all health.Tallies, complete bool) {
-	all, unheard := n.tally(ctx, q, tallyPatience)
+	all, unheard := n.tally(ctx, q, tallyTimeout)
 	return all, len(unheard) == 0
 }
 
@@ -43,12 +43,9 @@ func (n *Server) tally(ctx context.Context, q health.TallyQuery, patience time.D
 		}
 		return true
 	})
-	answers, missing := rpc.OnEach(ctx, callTally.Within(patience), n.present, nodes, q, n.ownTally).Split()
-	for id, why := range missing {
-		if why == rpc.Silent && n.whyGone(id) == "" {
-			unheard = append(unheard, id)
-		}
-	}
+	results := rpc.OnEach(ctx, callTally.Within(patience), n.present, nodes, q, n.ownTally)
+	unheard = slices.DeleteFunc(results.Silent(), func(id string) bool { return n.whyGone(id) != "" })
+	answers, _ := results.Split()
 	for id, answer := range answers {
 		all.Merge(answer, len(q.Ages), func(system string) bool { return serves(id, system) })
 	}

@@ -17,12 +17,7 @@ import (
 	"github.com/isonomia-mesh/isonomia/snapshotstore/tree"
 )
 
-func check(t testing.TB, err error) {
-	t.Helper()
-	if err != nil {
-		t.Fatal(err)
-	}
-}
+var check = testkit.Check
 
 // files makes a directory from path to content. A content that begins with "->" is a symlink.
 func files(t testing.TB, content map[string]string) string {

@@ -3,14 +3,11 @@ package tree
 import (
 	"fmt"
 	"testing"
+
+	"github.com/isonomia-mesh/isonomia/internal/testkit"
 )
 
-func check(t testing.TB, err error) {
-	t.Helper()
-	if err != nil {
-		t.Fatal(err)
-	}
-}
+var check = testkit.Check
 
 // The IDs of these objects are part of the format and must never change.
 const (

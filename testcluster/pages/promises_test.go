@@ -22,9 +22,7 @@ func TestSecurityPromisesHaveTests(t *testing.T) {
 	t.Parallel()
 	const page = "docs/reference/SECURITY.md"
 	text, err := os.ReadFile("../../" + page)
-	if err != nil {
-		t.Fatal(err)
-	}
+	testkit.Check(t, err)
 	tests := testNames(t)
 	for block := range strings.SplitSeq(codeBlock.ReplaceAllString(string(text), ""), "\n\n") {
 		block = strings.TrimSpace(heading.ReplaceAllString(block, ""))
@@ -50,9 +48,7 @@ func testNames(t *testing.T) map[string]bool {
 	names := map[string]bool{}
 	for _, file := range testkit.SourceFiles(t, "../..", "_test.go") {
 		text, err := os.ReadFile(file)
-		if err != nil {
-			t.Fatal(err)
-		}
+		testkit.Check(t, err)
 		for _, m := range testFunction.FindAllStringSubmatch(string(text), -1) {
 			names[m[1]] = true
 			names[filepath.Base(filepath.Dir(file))+"."+m[1]] = true

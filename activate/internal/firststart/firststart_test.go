@@ -6,14 +6,13 @@ import (
 	"testing"
 
 	"github.com/isonomia-mesh/isonomia/internal/image/volumes"
+	"github.com/isonomia-mesh/isonomia/internal/testkit"
 )
 
 func TestResetFollowsNoLink(t *testing.T) {
 	t.Parallel()
 	v, elsewhere := Volume{In: volumes.StateDir(t.TempDir())}, t.TempDir()
-	if err := cmp.Or(v.Write(Note{}), os.Symlink(elsewhere, v.Dir()), os.WriteFile(elsewhere+"/file", nil, 0o600)); err != nil {
-		t.Fatal(err)
-	}
+	testkit.Check(t, cmp.Or(v.Write(Note{}), os.Symlink(elsewhere, v.Dir()), os.WriteFile(elsewhere+"/file", nil, 0o600)))
 	if v.Reset(Note{}) == nil {
 		t.Error("a link counts as a volume")
 	}

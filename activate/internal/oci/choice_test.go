@@ -10,6 +10,8 @@ import (
 	"time"
 
 	"golang.org/x/sys/unix"
+
+	"github.com/isonomia-mesh/isonomia/internal/testkit"
 )
 
 func TestChoice(t *testing.T) {
@@ -25,9 +27,7 @@ func TestChoice(t *testing.T) {
 		}}
 		install := func(runtime string, fault error) {
 			faults[runtime] = fault
-			if err := os.WriteFile(runtime, make([]byte, trials), 0o600); err != nil {
-				t.Fatal(err)
-			}
+			testkit.Check(t, os.WriteFile(runtime, make([]byte, trials), 0o600))
 		}
 		expect := func(when, runtime string, wantedTrials int, cause error) {
 			t.Helper()

@@ -26,9 +26,7 @@ func addFiles(t *testing.T, dir, words string) {
 		} else if err == nil {
 			err = os.WriteFile(file, nil, 0o644)
 		}
-		if err != nil {
-			t.Fatal(err)
-		}
+		testkit.Check(t, err)
 	}
 }
 
@@ -40,9 +38,7 @@ func addFilesToLayer(t *testing.T, layer, words string) {
 	err := filepath.WalkDir(upper, func(path string, _ fs.DirEntry, err error) error {
 		return cmp.Or(err, os.Lchown(path, DiskBase, DiskBase))
 	})
-	if err != nil {
-		t.Fatal(err)
-	}
+	testkit.Check(t, err)
 }
 
 func TestMountPointsAreResolved(t *testing.T) {
@@ -75,9 +71,7 @@ func TestLinksOfAnImageLeadNoRuntimeOutside(t *testing.T) {
 	}
 	outside := t.TempDir()
 	for _, dir := range []string{filepath.Dir(outside), outside} { // the runtime writes as the container's root
-		if err := os.Chmod(dir, 0o777); err != nil {
-			t.Fatal(err)
-		}
+		testkit.Check(t, os.Chmod(dir, 0o777))
 	}
 	for _, c := range []struct{ image, layer, volume, mountAgainAt, refusal string }{
 		{image: "dev>OUTSIDE"},
@@ -93,9 +87,7 @@ func TestLinksOfAnImageLeadNoRuntimeOutside(t *testing.T) {
 	} {
 		for _, runtime := range runtimes {
 			root, err := trialRoot(filepath.Join(t.TempDir(), trialDir))
-			if err != nil {
-				t.Fatal(err)
-			}
+			testkit.Check(t, err)
 			volume := root.Binds[0].From
 			addFiles(t, root.Files, strings.ReplaceAll(c.image, "OUTSIDE", outside))
 			addFiles(t, volume, strings.ReplaceAll(c.volume, "OUTSIDE", outside))

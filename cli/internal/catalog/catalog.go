@@ -1,5 +1,5 @@
-// Package catalog writes the description of a system as one HTML file that loads nothing else. The entries are plain
-// HTML. A script lays out the pictures, so that no Graphviz is needed.
+// Package catalog renders the documentation of a system's services as one self-contained HTML file. The entries are plain HTML. An embedded script
+// lays out the diagrams, so Graphviz is not needed.
 package catalog
 
 import (
@@ -19,30 +19,30 @@ import (
 	"github.com/isonomia-mesh/isonomia/node/api"
 )
 
-// HTML returns the catalogue. The same description always gives the same bytes.
+// HTML returns the page that documents the services in g. The same input always gives the same bytes.
 func HTML(g api.Graph, assets dashboard.CatalogAssets) string {
 	p := newPage(g)
-	p.head(assets)
-	p.printf(`<body data-folded="%v">`, p.folded())
-	p.index(assets.Mark)
+	p.writeHead(assets)
+	p.printf(`<body data-folded="%v">`, p.isCollapsed())
+	p.writeContents(assets.Mark)
 	p.printf(`<main>`)
-	p.overview()
+	p.writeOverview()
 	for _, group := range p.groups {
-		p.section(group)
+		p.writeGroupSection(group)
 	}
-	p.machines()
+	p.writeMachines()
 	p.printf(`</main><template data-licenses="">%s</template>`, assets.Licenses)
-	p.printf(`<script type="module">%s</script></body></html>`, trusted(assets.Script))
+	p.printf(`<script type="module">%s</script></body></html>`, trustedHTML(assets.Script))
 	return p.out.String()
 }
 
-// page is a catalogue while it is written. The ID of a box is the anchor of its entry; all other anchors have a dot.
+// page builds the HTML document. A service's diagram ID is also its anchor; all other anchors contain a dot, so they cannot clash.
 type page struct {
 	out     strings.Builder
 	graph   api.Graph
-	groups  []string                      // in name order, "" last
-	members map[string][]api.GraphService // by group
-	edges   map[string][]api.GraphEdge    // by the service at either end
+	groups  []string                      // sorted by name, with the unnamed group last
+	members map[string][]api.GraphService // the services of each group
+	edges   map[string][]api.GraphEdge    // each service's incoming and outgoing edges
 }
 
 func newPage(g api.Graph) *page {
@@ -61,66 +61,68 @@ func newPage(g api.Graph) *page {
 	return p
 }
 
-// trusted is a part of this program, which printf does not escape.
-type trusted string
+// trustedHTML is markup that comes from this program, and that printf does not escape.
+type trustedHTML string
 
-// printf writes a line of markup. Its arguments become text.
+// printf writes a line of HTML. It escapes all arguments except trustedHTML.
 func (p *page) printf(markup string, args ...any) {
 	for i, arg := range args {
-		if _, ok := arg.(trusted); !ok {
+		if _, ok := arg.(trustedHTML); !ok {
 			args[i] = html.EscapeString(strings.Map(diagram.Harmless, fmt.Sprint(arg)))
 		}
 	}
 	fmt.Fprintf(&p.out, markup+"\n", args...)
 }
 
-func (p *page) head(assets dashboard.CatalogAssets) {
+func (p *page) writeHead(assets dashboard.CatalogAssets) {
 	sum := sha256.Sum256([]byte(assets.Script))
 	p.printf(`<!doctype html><html lang="en"><head><meta charset="utf-8"/>`)
 	p.printf(`<meta name="viewport" content="width=device-width, initial-scale=1"/>`)
 	p.printf(`<meta http-equiv="Content-Security-Policy" content="default-src 'none'; script-src 'sha256-%s' data:; style-src 'unsafe-inline'; font-src data:; img-src data:"/>`,
 		base64.StdEncoding.EncodeToString(sum[:]))
 	p.printf(`<title>%s: catalogue of services</title><link rel="icon" href="%s"/>`, p.graph.System, assets.Mark)
-	p.printf(`<style>%s</style></head>`, trusted(assets.Style))
+	p.printf(`<style>%s</style></head>`, trustedHTML(assets.Style))
 }
 
-func (p *page) index(mark string) {
+func (p *page) writeContents(mark string) {
 	p.printf(`<nav aria-label="Contents"><a class="brand" href="#page.top"><img src="%s" alt=""/>%s</a>`, mark, p.graph.System)
 	if len(p.groups) > 0 {
 		p.printf(`<input type="search" placeholder="Find a service" aria-label="Find a service" hidden=""/>`)
 	}
 	for _, group := range p.groups {
-		p.printf(`<div class="contents"><a class="heading" href="#%s">%s</a>`, diagram.GroupID(group), p.title(group))
+		p.printf(`<div class="contents"><a class="heading" href="#%s">%s</a>`, diagram.GroupID(group), p.groupTitle(group))
 		for _, s := range p.members[group] {
-			p.link(s)
+			p.writeServiceLink(s)
 		}
 		p.printf(`</div>`)
 	}
-	if p.placed() {
+	if p.hasInstances() {
 		p.printf(`<div class="contents"><a class="heading" href="#page.machines">Machines</a></div>`)
 	}
 	p.printf(`</nav>`)
 }
 
-func (p *page) link(s api.GraphService) {
+func (p *page) writeServiceLink(s api.GraphService) {
 	p.printf(`<a href="#%s" data-shape="%s">%s</a>`, diagram.ServiceID(s.Name), diagram.ShapeOf(s), s.Name)
 }
 
-func (p *page) title(group string) string {
+func (p *page) groupTitle(group string) string {
 	if group == "" && len(p.groups) == 1 {
 		return "Services"
 	}
 	return diagram.GroupTitle(group)
 }
 
-// folded reports whether the first picture shows groups, each of which then has a picture of its own.
-func (p *page) folded() bool { return len(p.graph.Services) > diagram.Readable && len(p.groups) > 1 }
+// isCollapsed reports whether the overview diagram shows only groups, each of which then gets its own diagram.
+func (p *page) isCollapsed() bool {
+	return len(p.graph.Services) > diagram.Readable && len(p.groups) > 1
+}
 
-func (p *page) placed() bool {
+func (p *page) hasInstances() bool {
 	return slices.ContainsFunc(p.graph.Services, func(s api.GraphService) bool { return len(s.Instances) > 0 })
 }
 
-func (p *page) overview() {
+func (p *page) writeOverview() {
 	g, origin := p.graph, "as its model describes it"
 	if g.Generation > 0 {
 		origin = fmt.Sprintf("as deployed in generation %d", g.Generation)
@@ -132,20 +134,20 @@ func (p *page) overview() {
 	}
 	p.printf(`<p>%s and %s, %s.</p></header>`, words.Count(len(g.Services), "service"), words.Count(len(g.Edges), "relation"), origin)
 	p.printf(`<p class="nothing" role="status"></p><noscript><p class="nothing">The pictures need JavaScript.</p></noscript>`)
-	p.printf(`<figure class="matches" data-diagram="%s" hidden=""></figure>`, asJSON(diagram.ByDependency(g))) // for searches
-	if p.folded() {
-		p.figure(diagram.ByGroup(g))
+	p.printf(`<figure class="matches" data-diagram="%s" hidden=""></figure>`, asJSON(diagram.ByDependency(g))) // a hidden full diagram, which the search box uses
+	if p.isCollapsed() {
+		p.writeDiagram(diagram.ByGroup(g))
 	} else {
-		p.figure(diagram.ByDependency(g))
+		p.writeDiagram(diagram.ByDependency(g))
 	}
 }
 
 func asJSON(d diagram.Diagram) string {
-	data, _ := json.Marshal(d) // plain data always encode
+	data, _ := json.Marshal(d) // marshalling these plain structs cannot fail
 	return string(data)
 }
 
-func (p *page) figure(d diagram.Diagram) {
+func (p *page) writeDiagram(d diagram.Diagram) {
 	p.printf(`<figure data-diagram="%s" hidden=""><figcaption>`, asJSON(d))
 	for _, r := range d.Legend() {
 		p.printf(`<span data-kind="%s">%s</span>`, r.Kind, r.Forward)
@@ -153,18 +155,18 @@ func (p *page) figure(d diagram.Diagram) {
 	p.printf(`</figcaption></figure>`)
 }
 
-func (p *page) section(group string) {
-	p.printf(`<section id="%s"><h2>%s <small>%s</small></h2>`, diagram.GroupID(group), p.title(group), words.Count(len(p.members[group]), "service"))
-	if p.folded() {
-		p.figure(diagram.OfGroup(p.graph, group))
+func (p *page) writeGroupSection(group string) {
+	p.printf(`<section id="%s"><h2>%s <small>%s</small></h2>`, diagram.GroupID(group), p.groupTitle(group), words.Count(len(p.members[group]), "service"))
+	if p.isCollapsed() {
+		p.writeDiagram(diagram.OfGroup(p.graph, group))
 	}
 	for _, s := range p.members[group] {
-		p.entry(s)
+		p.writeServiceEntry(s)
 	}
 	p.printf(`</section>`)
 }
 
-func (p *page) entry(s api.GraphService) {
+func (p *page) writeServiceEntry(s api.GraphService) {
 	p.printf(`<article id="%[1]s" data-shape="%[2]s"><div class="about"><h3><a href="#%[1]s">%[3]s</a> <small>%[4]s</small></h3>`,
 		diagram.ServiceID(s.Name), diagram.ShapeOf(s), diagram.Title(s), cmp.Or(s.ShownType, s.Type))
 	if s.Obsolete {
@@ -173,7 +175,7 @@ func (p *page) entry(s api.GraphService) {
 	if s.Description != "" {
 		p.printf(`<p dir="auto">%s</p>`, s.Description)
 	}
-	p.relations(s.Name)
+	p.writeRelations(s.Name)
 	p.printf(`</div><dl class="attributes">`)
 	for _, a := range s.Attributes {
 		p.printf(`<dt>%s</dt><dd>%s</dd>`, a.Name, a.Value)
@@ -193,32 +195,32 @@ func (p *page) entry(s api.GraphService) {
 	p.printf(`</article>`)
 }
 
-// relations lists what a service needs, and then what needs it.
-func (p *page) relations(service string) {
-	needs, neededBy := map[api.EdgeKind][]neighbour{}, map[api.EdgeKind][]neighbour{}
+// writeRelations lists a service's dependencies, and then its dependents.
+func (p *page) writeRelations(service string) {
+	needs, neededBy := map[api.EdgeKind][]relatedService{}, map[api.EdgeKind][]relatedService{}
 	for _, e := range p.edges[service] {
 		if e.From == service {
-			needs[e.Kind] = append(needs[e.Kind], neighbour{e.To, e.Aliases})
+			needs[e.Kind] = append(needs[e.Kind], relatedService{e.To, e.Aliases})
 		} else {
-			neededBy[e.Kind] = append(neededBy[e.Kind], neighbour{name: e.From})
+			neededBy[e.Kind] = append(neededBy[e.Kind], relatedService{name: e.From})
 		}
 	}
 	p.printf(`<dl>`)
 	for _, r := range diagram.Relations {
-		p.neighbours(r.Forward, needs[r.Kind])
+		p.writeRelatedServices(r.Forward, needs[r.Kind])
 	}
 	for _, r := range diagram.Relations {
-		p.neighbours(r.Backward, neededBy[r.Kind])
+		p.writeRelatedServices(r.Backward, neededBy[r.Kind])
 	}
 	p.printf(`</dl>`)
 }
 
-type neighbour struct {
+type relatedService struct {
 	name    string
 	aliases []string
 }
 
-func (p *page) neighbours(relation string, list []neighbour) {
+func (p *page) writeRelatedServices(relation string, list []relatedService) {
 	if len(list) == 0 {
 		return
 	}
@@ -233,8 +235,8 @@ func (p *page) neighbours(relation string, list []neighbour) {
 	p.printf(`</dd>`)
 }
 
-func (p *page) machines() {
-	if !p.placed() {
+func (p *page) writeMachines() {
+	if !p.hasInstances() {
 		return
 	}
 	on := map[string][]api.GraphService{}
@@ -247,7 +249,7 @@ func (p *page) machines() {
 	for _, n := range p.graph.Nodes {
 		p.printf(`<div id="node.%s"><h3>%s <small>%s</small></h3><p class="chips">`, diagram.ServiceID(n.Name), diagram.NodeTitle(n), words.Count(len(on[n.Name]), "service"))
 		for _, s := range on[n.Name] {
-			p.link(s)
+			p.writeServiceLink(s)
 		}
 		p.printf(`</p></div>`)
 	}

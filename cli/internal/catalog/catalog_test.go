@@ -12,6 +12,7 @@ import (
 
 	"github.com/isonomia-mesh/isonomia/cli/internal/diagram"
 	"github.com/isonomia-mesh/isonomia/internal/dashboard"
+	"github.com/isonomia-mesh/isonomia/internal/testkit"
 	"github.com/isonomia-mesh/isonomia/node/api"
 )
 
@@ -25,9 +26,7 @@ type parsed struct {
 func parse(t *testing.T, g api.Graph) (p parsed) {
 	t.Helper()
 	root, err := html.Parse(strings.NewReader(HTML(g, dashboard.CatalogAssets{})))
-	if err != nil {
-		t.Fatal(err)
-	}
+	testkit.Check(t, err)
 	anchors, links := map[string]int{}, []string{}
 	for n := range root.Descendants() {
 		if n.Type != html.TextNode {
@@ -43,9 +42,7 @@ func parse(t *testing.T, g api.Graph) (p parsed) {
 				links = append(links, a.Val)
 			case a.Key == "data-diagram":
 				var d diagram.Diagram
-				if err := json.Unmarshal([]byte(a.Val), &d); err != nil {
-					t.Fatal(err)
-				}
+				testkit.Check(t, json.Unmarshal([]byte(a.Val), &d))
 				p.pictures = append(p.pictures, d)
 				for _, b := range d.Boxes {
 					links = append(links, "#"+b.ID)
@@ -108,9 +105,7 @@ func TestEntriesAndPictures(t *testing.T) {
 func TestLoadsNothingElse(t *testing.T) {
 	t.Parallel()
 	assets, err := dashboard.Catalog()
-	if err != nil {
-		t.Fatal(err)
-	}
+	testkit.Check(t, err)
 	references := regexp.MustCompile(`(?:url\(|@import |import .* from |src=|href=)"?([^"]{1,30})`).FindAllStringSubmatch(HTML(api.Graph{}, assets), -1)
 	if len(references) < 3 {
 		t.Errorf("the font, the layout library or the logo is missing: %q", references)

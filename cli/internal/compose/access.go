@@ -17,13 +17,13 @@ import (
 
 // This file translates devices, privileges and network_mode.
 //
-// Three settings are optional, because a file with them also deploys where no node allows them: network_mode: host,
-// seccomp:unconfined, and a device that is written as a volume. They take effect if a node allows them, and only for a
-// service that is new or has changed. The model records the result, so no failover or restart decides anew.
+// Three settings are optional, because a Compose file that has them also deploys where no node allows them: network_mode: host, seccomp:unconfined,
+// and a device that is written as a volume. They take effect only if a node allows them, and the service is new or has changed. The model records the
+// result, so that a failover or restart does not decide again.
 
-const upgradeOrRedeploy = "A deployed service gets this setting when the service next changes, or with --retranslate, once all nodes are upgraded."
+const upgradeOrRedeployHint = "A deployed service gets this setting when the service next changes, or with --retranslate, once all nodes are upgraded."
 
-// TranslateForNodes is Translate with the optional settings that Project.Nodes allow.
+// TranslateForNodes is like Translate, but also applies the optional settings (such as network_mode: host) that Project.Nodes allow.
 func (p *Project) TranslateForNodes(images map[string]image.Config) *Model {
 	p.changed, p.skippedOptional = map[string]bool{}, false
 	plain := p.Translate(images)
@@ -36,15 +36,15 @@ func (p *Project) TranslateForNodes(images map[string]image.Config) *Model {
 	return p.Translate(images)
 }
 
-// isDeployedAs reports whether a service is deployed with the image and the blocks that it has in a model.
+// isDeployedAs reports whether the deployed service has the same image and inner blocks as the service of that name in m.
 func (p *Project) isDeployedAs(m *Model, service string) bool {
-	deployed := essentialLines(p.deployed.Model, service)
-	return len(deployed) > 0 && slices.Equal(deployed, essentialLines(string(m.Source.Files[ModelFile]), service))
+	deployed := imageAndBlockLines(p.deployed.Model, service)
+	return len(deployed) > 0 && slices.Equal(deployed, imageAndBlockLines(string(m.Source.Files[ModelFile]), service))
 }
 
-// essentialLines returns the image and the inner blocks of a service in a formatted model. It leaves out the attributes that
-// releases translate differently for the same file.
-func essentialLines(model, service string) (lines []string) {
+// imageAndBlockLines returns the lines of a service's image and inner blocks in a formatted model. It omits the attributes that different releases
+// generate differently from the same Compose file.
+func imageAndBlockLines(model, service string) (lines []string) {
 	_, block, _ := strings.Cut(model, "\nservice \""+service+"\" {\n")
 	block, _, _ = strings.Cut(block, "\n}\n")
 	for line := range strings.Lines(block) {
@@ -57,16 +57,16 @@ func essentialLines(model, service string) (lines []string) {
 	return lines
 }
 
-// someNodeAllows reports whether a node to which a service may go has a right.
+// someNodeAllows reports whether any node on which the service may be placed grants the container right that has tests for.
 func (t *translator) someNodeAllows(s *service, has func(api.ContainerRights) bool) bool {
-	pins := listOf(s.placement.values["nodes"])
+	pins := asList(s.placement.values["nodes"])
 	return slices.ContainsFunc(t.project.Nodes, func(n api.ContainerRights) bool {
 		return has(n) && (len(pins) == 0 || slices.Contains(pins, any(n.Node)))
 	})
 }
 
-// getsOptional reports whether an optional setting of a service takes effect.
-func (t *translator) getsOptional(s *service, has func(api.ContainerRights) bool) bool {
+// shouldApplyOptional reports whether an optional setting takes effect: a node must allow it, and the service must be new or changed.
+func (t *translator) shouldApplyOptional(s *service, has func(api.ContainerRights) bool) bool {
 	if !t.someNodeAllows(s, has) {
 		return false
 	}
@@ -78,18 +78,18 @@ func (t *translator) getsOptional(s *service, has func(api.ContainerRights) bool
 func allowsHostNetwork(n api.ContainerRights) bool { return n.HostNetwork }
 func allowsPrivileged(n api.ContainerRights) bool  { return n.Privileged }
 
-// optionalHint says how a service gets an optional setting that has no effect now.
-func (t *translator) optionalHint(s *service, has func(api.ContainerRights) bool, flag string) string {
+// optionalSettingHint tells the user how to enable an optional setting that currently has no effect.
+func (t *translator) optionalSettingHint(s *service, has func(api.ContainerRights) bool, flag string) string {
 	if t.someNodeAllows(s, has) {
-		return upgradeOrRedeploy
+		return upgradeOrRedeployHint
 	}
 	return "To get this setting, start the agent of a node with " + flag + "."
 }
 
-// networkOwner follows network_mode from service to service. It returns the last one, which is s itself if s names none.
+// networkOwner follows the chain of network_mode: service:NAME, and returns the service at its end, which may be s itself.
 func (t *translator) networkOwner(s *service) *service {
-	for range t.services { // the bound ends a cycle, which the model's parser reports
-		next := t.namedInNetworkMode(s)
+	for range t.services { // the loop is bounded in case of a cycle, which the model's parser reports
+		next := t.serviceInNetworkMode(s)
 		if next == nil {
 			break
 		}
@@ -98,8 +98,8 @@ func (t *translator) networkOwner(s *service) *service {
 	return s
 }
 
-// namedInNetworkMode returns the service that network_mode names by service: or container:, or nil.
-func (t *translator) namedInNetworkMode(s *service) *service {
+// serviceInNetworkMode returns the service that network_mode names by service: or container:, or nil.
+func (t *translator) serviceInNetworkMode(s *service) *service {
 	if name, ok := strings.CutPrefix(s.NetworkMode, types.ServicePrefix); ok {
 		return t.byName[name]
 	}
@@ -112,18 +112,18 @@ func (t *translator) namedInNetworkMode(s *service) *service {
 	return nil
 }
 
-// networkMode decides whose network a service uses.
-func (t *translator) networkMode(s *service) {
+// resolveNetworkMode decides whether a service uses its own network, the host's or another service's.
+func (t *translator) resolveNetworkMode(s *service) {
 	at, owner := s.at.in("network_mode"), t.networkOwner(s)
 	switch mode := s.NetworkMode; {
 	case mode == "" || mode == "bridge" || mode == "default":
-	case owner.NetworkMode == "host" && !owner.isServer() && t.getsOptional(owner, allowsHostNetwork):
+	case owner.NetworkMode == "host" && !owner.isReplicatedPostgres() && t.shouldApplyOptional(owner, allowsHostNetwork):
 		s.hostNetwork = true
 	case mode == "host":
-		t.warn(at, t.optionalHint(s, allowsHostNetwork, "--allow-host-network")+
+		t.warn(at, t.optionalSettingHint(s, allowsHostNetwork, "--allow-host-network")+
 			" Until then, list any other ports under ports, and call other services by name. localhost is the container itself, and broadcasts do not reach the container.",
 			"%s keeps a network of its own despite network_mode: host; the ports that it or its image expose are published", s.Name)
-	case t.namedInNetworkMode(s) != nil:
+	case t.serviceInNetworkMode(s) != nil:
 		s.networkOwner = owner
 	case strings.HasPrefix(mode, types.ContainerPrefix) || strings.HasPrefix(mode, types.ServicePrefix):
 		t.fail(at, "Put both services into one project, and write network_mode: service:NAME.", "network_mode %q names no container that this project runs", mode)
@@ -132,25 +132,25 @@ func (t *translator) networkMode(s *service) {
 	}
 }
 
-// hostPorts declares the ports of a container on the host network that its name or an ingress leads to.
-func (t *translator) hostPorts(s *service) {
+// writeHostNetworkPorts declares the ports of a host-network container that are reachable by the service's name or through an ingress.
+func (t *translator) writeHostNetworkPorts(s *service) {
 	if len(s.Ports) > 0 {
 		t.warn(s.at.in("ports"), "The program's own ports are open on the node. To reach a port by the service's name, list the port under expose.", "ports has no effect with network_mode: host, as under Docker")
 	}
 	ports := t.ingressPorts(s)
-	for _, number := range numbers(s.Expose) {
+	for _, number := range portNumbers(s.Expose) {
 		ports[number] = s.at.in("expose")
 	}
 	for _, number := range slices.Sorted(maps.Keys(ports)) {
-		t.block(ports[number], "port", portName(number), func() {
+		t.writeBlock(ports[number], "port", portName(number), func() {
 			t.set(ports[number], "assign", number)
 			t.set(ports[number], "expose", config.ExposePublic)
 		})
 	}
 }
 
-// mountsDevice takes a bind mount of a device as a device, and reports whether it has done so.
-func (t *translator) mountsDevice(s *service, m mount) bool {
+// convertDeviceMount adds a bind mount of a device file to the service's devices, and reports whether it did.
+func (t *translator) convertDeviceMount(s *service, m mount) bool {
 	device, ok := rights.ParseDevice(m.Source + ":" + m.Target)
 	if m.Type != types.VolumeTypeBind || !ok || slices.Contains([]string{"null", "zero", "random", "urandom", "log"}, path.Base(device.From)) {
 		return false
@@ -161,21 +161,21 @@ func (t *translator) mountsDevice(s *service, m mount) bool {
 	allows := func(n api.ContainerRights) bool {
 		return device.From == rights.TunDevice || rights.Mount{From: device.From}.Within(n.Devices...)
 	}
-	if !t.getsOptional(s, allows) {
-		t.warn(m.at, t.optionalHint(s, allows, "--allow-device "+device.From), "%s is mounted like a file, so the container cannot use it as a device", device.From)
+	if !t.shouldApplyOptional(s, allows) {
+		t.warn(m.at, t.optionalSettingHint(s, allows, "--allow-device "+device.From), "%s is mounted like a file, so the container cannot use it as a device", device.From)
 		return false
 	}
 	s.devices = append(s.devices, device.String())
 	return true
 }
 
-// isUnconfined reports whether an item of security_opt turns the seccomp filter off.
-func isUnconfined(option string) bool {
+// isSeccompUnconfined reports whether an item of security_opt turns the seccomp filter off.
+func isSeccompUnconfined(option string) bool {
 	return option == "seccomp:unconfined" || option == "seccomp=unconfined"
 }
 
-// access writes the attributes of run for devices, privileges and a network that the container does not own.
-func (t *translator) access(s *service) {
+// writeHostAccess writes the run block's attributes for devices, privileges, and the use of the host's or another service's network.
+func (t *translator) writeHostAccess(s *service) {
 	for _, d := range s.Devices {
 		if !path.IsAbs(d.Source) {
 			t.fail(s.at.in("devices"), gpuHint, "%s is not the path of a device, and CDI names are not supported", d.Source)
@@ -183,25 +183,25 @@ func (t *translator) access(s *service) {
 		}
 		s.devices = append(s.devices, d.Source+":"+cmp.Or(d.Target, d.Source)+":"+cmp.Or(d.Permissions, "rw"))
 	}
-	t.optional(t.either(s, "devices", "volumes"), "devices", s.devices)
-	t.optional(s.at.in("privileged"), "privileged", s.Privileged)
-	if i := slices.IndexFunc(s.SecurityOpt, isUnconfined); i >= 0 && !s.Privileged {
-		if at := s.at.in("security_opt", s.SecurityOpt[i]); t.getsOptional(s, allowsPrivileged) {
+	t.setIfNonZero(t.eitherKey(s, "devices", "volumes"), "devices", s.devices)
+	t.setIfNonZero(s.at.in("privileged"), "privileged", s.Privileged)
+	if i := slices.IndexFunc(s.SecurityOpt, isSeccompUnconfined); i >= 0 && !s.Privileged {
+		if at := s.at.in("security_opt", s.SecurityOpt[i]); t.shouldApplyOptional(s, allowsPrivileged) {
 			t.set(at, "seccomp", false)
 		} else {
-			t.warn(at, t.optionalHint(s, allowsPrivileged, "--allow-privileged"), "%s has no effect here", s.SecurityOpt[i])
+			t.warn(at, t.optionalSettingHint(s, allowsPrivileged, "--allow-privileged"), "%s has no effect here", s.SecurityOpt[i])
 		}
 	}
-	t.optional(s.at.in("network_mode"), "host_network", s.hostNetwork)
+	t.setIfNonZero(s.at.in("network_mode"), "host_network", s.hostNetwork)
 	if s.networkOwner != nil {
 		t.set(s.at.in("network_mode"), "network_of", s.networkOwner.name)
 	}
-	if s.isServer() && (len(s.Devices) > 0 || s.Privileged) {
-		t.fail(t.either(s, "devices", "privileged"), "Remove this key, or the replicas.", "a database with replicas is no container, so it cannot have devices or be privileged")
+	if s.isReplicatedPostgres() && (len(s.Devices) > 0 || s.Privileged) {
+		t.fail(t.eitherKey(s, "devices", "privileged"), "Remove this key, or the replicas.", "a database with replicas is no container, so it cannot have devices or be privileged")
 	}
 }
 
-// extraHosts returns the entries of a container's hosts file. Under Docker, a neighbour has the file of its network's owner.
+// extraHosts returns the entries of a container's hosts file. As in Docker, a container that joins another's network gets its entries too.
 func (s *service) extraHosts() []string {
 	entries := s.ExtraHosts.AsList("=")
 	if s.networkOwner != nil {
@@ -212,9 +212,9 @@ func (s *service) extraHosts() []string {
 
 const gpuHint = "NVIDIA's runtime is not available. For a GPU from Intel or AMD, write devices: [/dev/dri], and start the node's agent with --allow-device /dev/dri."
 
-// readsOnlyMachineFigures reports whether a service is Prometheus's node exporter. It is published with pid: host, but takes
-// its figures from files that show the whole machine in any PID namespace.
-func readsOnlyMachineFigures(s types.ServiceConfig) bool {
+// isNodeExporter reports whether a service is Prometheus's node exporter. Its examples set pid: host, but it reads its metrics from files that
+// describe the whole machine in any PID namespace.
+func isNodeExporter(s types.ServiceConfig) bool {
 	namesExporter := strings.Contains(strings.ReplaceAll(s.Image, "_", "-"), "node-exporter")
 	return namesExporter || slices.ContainsFunc(s.Command, func(word string) bool { return strings.Contains(word, "--path.rootfs") })
 }

@@ -21,24 +21,24 @@ import (
 	"github.com/isonomia-mesh/isonomia/model/state"
 )
 
-// BuilderVariable names the program that builds images.
+// BuilderVariable is the environment variable that selects the program that builds images.
 const BuilderVariable = "ISONOMIA_BUILDER"
 
-// Build is an image that comes from the builder of this machine.
+// Build describes an image to get from the local image builder (Docker, Podman or Buildah).
 type Build struct {
 	Tag     string
-	Context string // "": the builder has the image already
+	Context string // the build context; empty if the builder already has the image
 
 	flags      []string
-	env        []string // has the passwords, which flags only name
-	dockerfile string   // its text, if it is inline
+	env        []string // environment variables with the passwords, so that flags need only their names
+	dockerfile string   // the text of an inline Dockerfile
 }
 
-func (t *translator) image(s *service) {
-	at, name := t.either(s, "build", "image"), s.Image
+func (t *translator) writeImage(s *service) {
+	at, name := t.eitherKey(s, "build", "image"), s.Image
 	maker := s
 	for _, other := range t.services {
-		if maker.Build == nil && other.Build != nil && strings.TrimSuffix(t.tag(other), ":latest") == strings.TrimSuffix(name, ":latest") {
+		if maker.Build == nil && other.Build != nil && strings.TrimSuffix(t.imageTag(other), ":latest") == strings.TrimSuffix(name, ":latest") {
 			maker = other
 		}
 	}
@@ -46,14 +46,14 @@ func (t *translator) image(s *service) {
 	case maker.Build != nil || s.PullPolicy == types.PullPolicyNever:
 		archive := maker.name + ".image.tar"
 		name = "./" + archive
-		t.builtTags[s.name] = t.tag(maker)
-		if !t.keepsBuild(s, maker) {
-			t.Builds[archive] = t.build(maker)
+		t.builtTags[s.name] = t.imageTag(maker)
+		if !t.keepsDeployedImage(s, maker) {
+			t.Builds[archive] = t.newBuild(maker)
 		}
 	case strings.HasPrefix(name, "."):
-		t.keepArchive(s, joined(t.project.Dir, name))
+		t.keepImageIfArchiveMissing(s, resolvePath(t.project.Dir, name))
 	}
-	t.KeepImages[s.name] = t.keepsImage(s)
+	t.KeepImages[s.name] = t.imageKeepDuration(s)
 	if s.Platform == "" {
 		t.set(at, "image", name)
 		return
@@ -66,49 +66,49 @@ func (t *translator) image(s *service) {
 	case arch == "":
 		t.set(at, "image", name)
 	default:
-		t.set(at, "image", map[string]any{"linux/" + architecture(arch): name})
+		t.set(at, "image", map[string]any{"linux/" + normalizeArchitecture(arch): name})
 	}
 }
 
-// keepsBuild reports whether a service keeps its deployed image, instead of the one that the builder has or makes for maker.
-func (t *translator) keepsBuild(s, maker *service) bool {
+// keepsDeployedImage reports whether s keeps its deployed image, instead of getting maker's image from the local builder.
+func (t *translator) keepsDeployedImage(s, maker *service) bool {
 	p, c := t.project, maker.Build
 	wanted := c != nil && p.KeepsBuilds && maker.PullPolicy != types.PullPolicyBuild
-	lacksSources := c != nil && !isRemote(c.Context) && (p.isMissing(c.Context) || c.DockerfileInline == "" && !isFile(dockerfileOf(c)))
-	isDeployed := p.deployed.Builds[s.name] == t.tag(maker)
+	lacksSources := c != nil && !isRemoteURL(c.Context) && (p.isMissing(c.Context) || c.DockerfileInline == "" && !isFile(dockerfilePath(c)))
+	isDeployed := p.deployed.Builds[s.name] == t.imageTag(maker)
 	switch {
-	case (wanted || lacksSources || p.fromCluster) && isDeployed && t.keepPackages(s.name):
+	case (wanted || lacksSources || p.fromCluster) && isDeployed && t.keepDeployedPackages(s.name):
 	case p.fromCluster:
-		t.fail(s.at, needsCheckout, "service %s has no deployed image, and the image cannot be built from the copy of the project that the cluster stores", s.Name)
+		t.fail(s.at, needsCheckoutHint, "service %s has no deployed image, and the image cannot be built from the copy of the project that the cluster stores", s.Name)
 		return true
 	default:
 		return false
 	}
 	if lacksSources {
-		t.noteKept(maker.at.in("build"), t.relative(dockerfileOf(c)), "image")
+		t.warnOfKeptPath(maker.at.in("build"), t.displayPath(dockerfilePath(c)), "image")
 	} else if wanted {
 		t.KeptBuilds = append(t.KeptBuilds, s.Name)
 	}
 	return true
 }
 
-// keepArchive lets a service keep its deployed image if the archive that it came from is missing.
-func (t *translator) keepArchive(s *service, archive string) {
-	t.kindOf(archive) // so that the next deployment knows of it
-	if _, isKept := t.project.keptPath(archive); isKept && t.keepPackages(s.name) {
-		t.noteKept(s.at.in("image"), s.Image, "image")
+// keepImageIfArchiveMissing makes a service keep its deployed image if the image's archive file is missing locally.
+func (t *translator) keepImageIfArchiveMissing(s *service, archive string) {
+	t.recordPathKind(archive) // records the path for the next deployment
+	if _, isKept := t.project.deployedPath(archive); isKept && t.keepDeployedPackages(s.name) {
+		t.warnOfKeptPath(s.at.in("image"), s.Image, "image")
 	} else if t.project.fromCluster {
-		t.fail(s.at.in("image"), needsCheckout, "service %s has no deployed image", s.Name)
+		t.fail(s.at.in("image"), needsCheckoutHint, "service %s has no deployed image", s.Name)
 	}
 }
 
 // ForEver is the entry of Model.KeepImages for an image whose tag is never looked up again.
 const ForEver = time.Duration(math.MaxInt64)
 
-// keepsImage returns for how long the pull_policy keeps a deployed image.
-func (t *translator) keepsImage(s *service) time.Duration {
+// imageKeepDuration returns how long the service's pull_policy keeps a deployed image before its tag is resolved again.
+func (t *translator) imageKeepDuration(s *service) time.Duration {
 	if t.project.KeepsImages && s.PullPolicy == "" {
-		// The cluster may still have an older image of that name, such as one that failed. A name that is new is looked up.
+		// Keep only an image name that is deployed. For a new name, the cluster might still have an outdated image, such as one that failed.
 		if strings.Contains(t.project.deployed.Model, hcltext.Quote(s.Image)) {
 			return ForEver
 		}
@@ -133,28 +133,28 @@ func (t *translator) keepsImage(s *service) time.Duration {
 	return every
 }
 
-func (t *translator) tag(s *service) string {
+func (t *translator) imageTag(s *service) string {
 	return cmp.Or(s.Image, strings.ToLower(t.project.spec.Name+"-"+s.Name))
 }
 
-func (t *translator) build(s *service) *Build {
+func (t *translator) newBuild(s *service) *Build {
 	c, at := s.Build, s.at.in("build")
-	b := &Build{Tag: t.plain(at, t.tag(s))}
+	b := &Build{Tag: t.requireNoPassword(at, t.imageTag(s))}
 	if strings.HasPrefix(b.Tag, "-") {
 		t.fail(s.at.in("image"), "", "%q is not the name of an image", b.Tag)
 	}
 	if c == nil {
 		return b
 	}
-	b.Context, b.dockerfile = t.plain(at, c.Context), t.variables.reveal(c.DockerfileInline)
+	b.Context, b.dockerfile = t.requireNoPassword(at, c.Context), t.variables.reveal(c.DockerfileInline)
 	flag := func(name string, values ...string) {
 		for _, value := range slices.Sorted(slices.Values(values)) {
 			if value != "" {
-				b.flags = append(b.flags, "--"+name+"="+t.plain(at, value))
+				b.flags = append(b.flags, "--"+name+"="+t.requireNoPassword(at, value))
 			}
 		}
 	}
-	flag("file", t.dockerfile(at, c))
+	flag("file", t.checkBuildInputs(at, c))
 	flag("target", c.Target)
 	flag("network", c.Network)
 	flag("tag", c.Tags...)
@@ -187,27 +187,27 @@ func (t *translator) build(s *service) *Build {
 	return b
 }
 
-// dockerfile checks the inputs of a build, and returns the path of its Dockerfile; "" if that is inline.
-func (t *translator) dockerfile(at place, c *types.BuildConfig) string {
+// checkBuildInputs validates a build section, and returns the path of its Dockerfile, or "" for an inline Dockerfile.
+func (t *translator) checkBuildInputs(at keyPath, c *types.BuildConfig) string {
 	for _, name := range state.SortedKeys(c.AdditionalContexts) {
 		if strings.HasPrefix(c.AdditionalContexts[name], types.ServicePrefix) {
 			t.fail(at.in("additional_contexts", name), "Use a stage of the same Dockerfile instead of the other service.", "additional_contexts cannot use another service as a build context")
 		}
 	}
-	if c.DockerfileInline != "" || isRemote(c.Context) {
+	if c.DockerfileInline != "" || isRemoteURL(c.Context) {
 		return c.Dockerfile
 	}
-	file := dockerfileOf(c)
+	file := dockerfilePath(c)
 	if !isFile(file) {
-		t.fail(at, "Correct the path in build.context or build.dockerfile.", "%s does not exist", t.relative(file))
+		t.fail(at, "Correct the path in build.context or build.dockerfile.", "%s does not exist", t.displayPath(file))
 	}
 	return file
 }
 
-func dockerfileOf(c *types.BuildConfig) string {
-	file := joined(c.Context, c.Dockerfile)
+func dockerfilePath(c *types.BuildConfig) string {
+	file := resolvePath(c.Context, c.Dockerfile)
 	if c.Dockerfile == "Dockerfile" {
-		return cmp.Or(firstIn(c.Context, []string{"Dockerfile", "dockerfile", "Containerfile"}), file)
+		return cmp.Or(firstExistingFile(c.Context, []string{"Dockerfile", "dockerfile", "Containerfile"}), file)
 	}
 	return file
 }
@@ -215,7 +215,7 @@ func dockerfileOf(c *types.BuildConfig) string {
 // Builder is the path of Docker, Podman or Buildah.
 type Builder string
 
-// FindBuilder returns the chosen program, or else the first that works. Docker's client is often there without an engine.
+// FindBuilder returns the chosen builder, or else the first that answers "info": Docker's client is often installed without an engine.
 func FindBuilder(ctx context.Context, chosen string) (Builder, error) {
 	const patience = time.Minute
 	if chosen != "" {
@@ -246,15 +246,15 @@ type BuildOptions struct {
 	Output   io.Writer
 }
 
-// Make builds an image and saves it.
+// Make builds the image, and saves it to the file opts.Archive.
 func (program Builder) Make(ctx context.Context, b *Build, opts BuildOptions) error {
 	build := slices.Concat([]string{"build", "--platform=" + opts.Platform, "--tag=" + b.Tag}, b.flags)
 	tag := b.Tag
-	if !strings.Contains(tag[strings.LastIndexByte(tag, '/')+1:], ":") { // else Docker saves all tags
+	if !strings.Contains(tag[strings.LastIndexByte(tag, '/')+1:], ":") { // without a tag, Docker would save all tags of the image
 		tag += ":latest"
 	}
 	save := []string{"save", "--output=" + opts.Archive, tag}
-	switch name := filepath.Base(string(program)); { // OCI's format has no HEALTHCHECK
+	switch name := filepath.Base(string(program)); { // both use Docker's image format, because the OCI format has no HEALTHCHECK
 	case strings.Contains(name, "buildah"):
 		build, save = append(build, "--format=docker", "--layers"), []string{"push", "--quiet", tag, "docker-archive:" + opts.Archive}
 	case strings.Contains(name, "podman"):
@@ -280,7 +280,7 @@ func (program Builder) Make(ctx context.Context, b *Build, opts BuildOptions) er
 func (program Builder) run(ctx context.Context, args, env []string, output io.Writer) error {
 	const cleanUp = 10 * time.Second
 	cmd := exec.CommandContext(ctx, string(program), args...)
-	// An attestation has a time in it, and would make each build a new image.
+	// Disable BuildKit's attestations: they contain a timestamp, so every build would produce a different image.
 	cmd.Env, cmd.Stdout, cmd.Stderr = slices.Concat(os.Environ(), env, []string{"BUILDX_NO_DEFAULT_ATTESTATIONS=1"}), output, output
 	cmd.Cancel, cmd.WaitDelay = func() error { return cmd.Process.Signal(os.Interrupt) }, cleanUp
 	if err := cmd.Run(); err != nil {

@@ -1,15 +1,14 @@
 package compose
 
 import (
-	"cmp"
 	"fmt"
 	"maps"
-	"os"
 	"path/filepath"
 	"strings"
 	"testing"
 	"time"
 
+	"github.com/isonomia-mesh/isonomia/internal/testkit"
 	"github.com/isonomia-mesh/isonomia/model/config"
 	"github.com/isonomia-mesh/isonomia/model/image"
 )
@@ -23,12 +22,7 @@ func load(t *testing.T, yaml string, more files) *Project {
 	t.Helper()
 	dir, all := filepath.Join(t.TempDir(), "My_Shop"), files{"compose.yaml": yaml}
 	maps.Copy(all, more)
-	for name, text := range all {
-		path := filepath.Join(dir, name)
-		if err := cmp.Or(os.MkdirAll(filepath.Dir(path), 0o755), os.WriteFile(path, []byte(text), 0o644)); err != nil {
-			t.Fatal(err)
-		}
-	}
+	testkit.WriteFiles(t, dir, all)
 	return Load(t.Context(), Options{Dir: dir, Environ: []string{"FROM_SHELL=shell"}})
 }
 
@@ -222,4 +216,14 @@ func FuzzTranslate(f *testing.F) {
 			t.Error(text)
 		}
 	})
+}
+
+func TestFailuresKeepOnlyTheWarningsAboutUnsetVariables(t *testing.T) {
+	t.Parallel()
+	m := load(t, web+"    user: $NOBODY\n    depends_on: [absent]", nil).Translate(nil)
+	m.Diagnostics = append(m.Diagnostics, config.Diagnostic{Severity: config.SeverityWarning, Summary: "another option is not set"})
+	failures := m.Failures()
+	if len(failures) != 2 || !failures[:1].HasErrors() || !strings.Contains(failures[1].Summary, "NOBODY") {
+		t.Errorf("%v of %v", failures, m.Diagnostics)
+	}
 }

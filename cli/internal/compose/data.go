@@ -13,11 +13,11 @@ import (
 
 // Data says where this machine may have existing data of a volume.
 type Data struct {
-	Docker   string // the name of a named volume
+	Docker   string // Docker's name for the volume, if it is a named volume
 	External bool
-	ForUser  bool // a writer does not start as root
+	ForUser  bool // a service that writes to the volume starts as a non-root user
 
-	// These are set for a directory of the project that is not empty.
+	// Dir, Shown and Omissions are set only if the volume is a non-empty directory of the project.
 	Dir, Shown string
 	Omissions  func() (Omissions, error)
 }
@@ -27,23 +27,23 @@ func (s *service) startsAsRoot() bool {
 	return slices.Contains([]string{"", "0", "root"}, user)
 }
 
-// noteData looks no deeper into a directory: after the first deploy, it need not even be readable.
-func (t *translator) noteData(s *store, hasFiles bool) {
+// recordExistingData records where a volume's initial data may be. It does not read the directory, which may be unreadable after the first deploy.
+func (t *translator) recordExistingData(s *storageService, hasFiles bool) {
 	if hasFiles {
-		s.data.Dir, s.data.Shown = s.path, t.relative(s.path)
-		s.data.Omissions = func() (Omissions, error) { return t.omissions(s.path) }
+		s.data.Dir, s.data.Shown = s.path, t.displayPath(s.path)
+		s.data.Omissions = func() (Omissions, error) { return t.findOmittedFiles(s.path) }
 	}
 	t.Data[s.name] = s.data
 }
 
 const (
-	dockerPatience = 5 * time.Second
-	dockerVolumes  = "/var/lib/docker/volumes"
+	dockerCommandTimeout = 5 * time.Second
+	dockerVolumesDir     = "/var/lib/docker/volumes"
 )
 
-// askDocker returns "" if there is no Docker, or it has no answer.
-func askDocker(ctx context.Context, args ...string) string {
-	ctx, cancel := context.WithTimeout(ctx, dockerPatience)
+// dockerOutput runs a docker command and returns its output, or "" if Docker is missing, fails or times out.
+func dockerOutput(ctx context.Context, args ...string) string {
+	ctx, cancel := context.WithTimeout(ctx, dockerCommandTimeout)
 	defer cancel()
 	cmd := exec.CommandContext(ctx, "docker", args...)
 	cmd.WaitDelay = time.Second
@@ -54,22 +54,22 @@ func askDocker(ctx context.Context, args ...string) string {
 	return strings.TrimSpace(string(out))
 }
 
-// DockerVolume returns the directory of one of Docker's volumes; "" if there is none. Docker need not run any more.
+// DockerVolume returns the directory of a Docker volume, or "" if there is no such volume. It also works if Docker is stopped.
 func DockerVolume(ctx context.Context, name string) string {
-	if !volumeLabel().MatchString(name) {
+	if !volumeLabelPattern().MatchString(name) {
 		return ""
 	}
-	if dir := askDocker(ctx, "volume", "inspect", "--format", "{{.Mountpoint}}", name); dir != "" {
+	if dir := dockerOutput(ctx, "volume", "inspect", "--format", "{{.Mountpoint}}", name); dir != "" {
 		return dir
 	}
-	dir := filepath.Join(dockerVolumes, name, "_data")
+	dir := filepath.Join(dockerVolumesDir, name, "_data")
 	if _, err := os.Stat(dir); err != nil {
 		return ""
 	}
 	return dir
 }
 
-// DockerUsers returns the running containers that mount a volume of that name, or a directory with that absolute path.
+// DockerUsers returns the running Docker containers that mount source, which is a volume name or an absolute path.
 func DockerUsers(ctx context.Context, source string) []string {
-	return strings.Fields(askDocker(ctx, "ps", "--filter", "volume="+source, "--format", "{{.Names}}"))
+	return strings.Fields(dockerOutput(ctx, "ps", "--filter", "volume="+source, "--format", "{{.Names}}"))
 }

@@ -8,13 +8,13 @@ import (
 	"github.com/isonomia-mesh/isonomia/model/state"
 )
 
-// isServer reports whether the service is PostgreSQL on Isonomia's replication.
-func (s *service) isServer() bool { return s.database.values != nil }
+// isReplicatedPostgres reports whether the service is a PostgreSQL server that Isonomia replicates, instead of a container.
+func (s *service) isReplicatedPostgres() bool { return s.database.values != nil }
 
-// database writes x-isonomia's database: the name of an engine, or the replicas of PostgreSQL.
-func (t *translator) database(s *service) {
-	if !s.isServer() {
-		t.pass(s.extension, "database")
+// writeDatabase translates the database key of x-isonomia, which either names an engine or configures PostgreSQL replicas.
+func (t *translator) writeDatabase(s *service) {
+	if !s.isReplicatedPostgres() {
+		t.copyAttributes(s.extension, "database")
 		return
 	}
 	if !s.database.has("replicas") {
@@ -27,10 +27,10 @@ func (t *translator) database(s *service) {
 		}
 	}
 	t.set(s.database.at, "database", string(state.EnginePostgreSQL))
-	t.pass(s.database, "replicas", "strict")
+	t.copyAttributes(s.database, "replicas", "strict")
 	const why = "With replicas, the database server does not run in a container. It runs as an unprivileged process that uses its node's network."
 	for _, key := range []string{"extra_hosts", "read_only", "sysctls", "ulimits"} {
-		if t.docs.written(s.at.in(key)) != nil {
+		if t.docs.exactNode(s.at.in(key)) != nil {
 			t.warn(s.at.in(key), why, "%s has no effect on %s", key, s.Name)
 		}
 	}
@@ -39,7 +39,8 @@ func (t *translator) database(s *service) {
 	}
 }
 
-// onlyReads reports whether a server's mount needs no :ro to be a package. As a volume it would be a second one.
-func (s *service) onlyReads(v types.ServiceVolumeConfig) bool {
-	return s.isServer() && v.Type == types.VolumeTypeBind && database.HasInitScripts(v.Target)
+// isInitScriptMount reports whether v mounts the init scripts of a replicated PostgreSQL server. Such a mount counts as read-only even without :ro,
+// because it would otherwise become the server's second volume.
+func (s *service) isInitScriptMount(v types.ServiceVolumeConfig) bool {
+	return s.isReplicatedPostgres() && v.Type == types.VolumeTypeBind && database.HasInitScripts(v.Target)
 }

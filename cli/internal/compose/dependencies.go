@@ -11,15 +11,15 @@ import (
 	"github.com/isonomia-mesh/isonomia/model/state"
 )
 
-const startIfUnready = "start_if_unready"
+const attrStartIfUnready = "start_if_unready"
 
-// dependencies writes what a service waits for. Docker does not wait for the health of a plain dependency, so files rely on a
-// dependent to make that dependency healthy.
-func (t *translator) dependencies(s *service) {
+// writeDependencies translates depends_on. Docker does not wait for a dependency to be healthy unless a condition says so, and some projects have a
+// dependency that becomes healthy only after its dependent has started.
+func (t *translator) writeDependencies(s *service) {
 	var names, plain []string
 	for _, name := range state.SortedKeys(s.DependsOn) {
 		other := t.byName[name]
-		if other == nil { // it is optional, or has no replicas
+		if other == nil { // the dependency is optional, or has zero replicas
 			continue
 		}
 		names = append(names, other.name)
@@ -27,23 +27,23 @@ func (t *translator) dependencies(s *service) {
 			plain = append(plain, other.name)
 		}
 	}
-	t.optional(s.at.in("depends_on"), "depends_on", names)
+	t.setIfNonZero(s.at.in("depends_on"), "depends_on", names)
 	if t.project.StartIfUnready && !t.project.FirstTranslation {
-		t.optional(s.at.in("depends_on"), startIfUnready, plain)
+		t.setIfNonZero(s.at.in("depends_on"), attrStartIfUnready, plain)
 	}
 }
 
-// keepDeployedOrder leaves start_if_unready out if the deployed model lacks it and is otherwise the same. So deploying the
-// unchanged files of an earlier release's project changes nothing.
-func (t *translator) keepDeployedOrder() {
+// omitNewStartIfUnready removes start_if_unready from the model if that is its only difference from the deployed model. So redeploying unchanged
+// files changes nothing in a project that an earlier release deployed.
+func (t *translator) omitNewStartIfUnready() {
 	deployed := t.project.deployed
 	if deployed.Model == "" || deployed.Down {
 		return
 	}
 	var text strings.Builder
-	var origins []place
+	var origins []keyPath
 	for i, line := range slices.Collect(strings.Lines(t.text.String())) {
-		if !strings.HasPrefix(line, startIfUnready+" = ") {
+		if !strings.HasPrefix(line, attrStartIfUnready+" = ") {
 			text.WriteString(line)
 			origins = append(origins, t.origins[min(i, len(t.origins)-1)])
 		}

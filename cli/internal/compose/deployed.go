@@ -21,26 +21,26 @@ import (
 	"github.com/isonomia-mesh/isonomia/node/api"
 )
 
-// What a checkout lacks of the last deployment keeps its deployed value. This file has that rule for variables, and
-// deployed_paths.go has it for files.
+// A variable or file that the last deployment had, but that is missing in the local checkout, keeps its deployed value. This file implements that
+// rule for variables, and deployed_paths.go for files.
 
 // Deployed is the last deployment of a project.
 type Deployed struct {
 	api.DeployedProject
-	// Secret returns the present value of one of the system's secrets; "" if there is no such secret.
+	// Secret returns the current value of one of the system's secrets, or "" if there is no such secret.
 	Secret func(name string) (string, error)
-	// Whole is set if Project is only an outline, which has no values. It returns the whole project.
+	// Whole fetches the complete stored project. It is set only if Project is an outline, which omits the values of variables.
 	Whole func() (*api.Project, error)
 }
 
-// deployment is a Deployed with its inputs decoded. The zero value is that of a project that was never deployed.
-type deployment struct {
+// lastDeployment is a Deployed with its stored inputs decoded. The zero value means that the project was never deployed.
+type lastDeployment struct {
 	Deployed
-	inputs
-	parsed *config.Model // see bindsOf
+	storedInputs
+	parsed *config.Model // the deployed model, which bindsOf parses on first use
 }
 
-func (p *Project) useDeployed(d *Deployed) {
+func (p *Project) setLastDeployment(d *Deployed) {
 	if d == nil {
 		return
 	}
@@ -48,13 +48,13 @@ func (p *Project) useDeployed(d *Deployed) {
 	if d.Project == nil || len(d.Project.Inputs) == 0 {
 		return
 	}
-	if err := json.Unmarshal(d.Project.Inputs, &p.deployed.inputs); err != nil {
+	if err := json.Unmarshal(d.Project.Inputs, &p.deployed.storedInputs); err != nil {
 		p.add(config.SeverityWarning, config.Range{}, "", fmt.Sprintf("the variables of generation %d cannot be read: %v", d.Generation, err))
 	}
 }
 
-// needDeployedValues replaces an outline by the whole project. Only something that is missing in the checkout is a reason for that.
-func (p *Project) needDeployedValues() {
+// fetchDeployedValues replaces the stored project's outline with the complete project. Call it only if the checkout lacks something.
+func (p *Project) fetchDeployedValues() {
 	d := p.deployed.Deployed
 	if d.Whole == nil || d.Project == nil {
 		return
@@ -64,18 +64,18 @@ func (p *Project) needDeployedValues() {
 	if err == nil && whole == nil {
 		err = errors.New("the cluster does not have them any more")
 	}
-	if err != nil { // to go on would empty the variables
+	if err != nil { // continuing would deploy the variables with empty values
 		p.fail(nil, "Try again.", "the variables of generation %d cannot be read: %v", d.Generation, err)
 		return
 	}
 	d.Project, d.Whole = whole, nil
-	p.deployed = deployment{}
-	p.useDeployed(&d)
+	p.deployed = lastDeployment{}
+	p.setLastDeployment(&d)
 }
 
-func (in *inputs) replacePasswords(value storedValue, with func(storedPassword) string) string {
-	return storedToken().ReplaceAllStringFunc(string(value), func(token string) string {
-		i, _ := strconv.Atoi(strings.Trim(token, "\x00")) // the pattern allows only what fits
+func (in *storedInputs) replacePasswords(value storedValue, with func(storedPassword) string) string {
+	return storedPasswordPattern().ReplaceAllStringFunc(string(value), func(token string) string {
+		i, _ := strconv.Atoi(strings.Trim(token, "\x00")) // the pattern matches only valid integers
 		if i >= len(in.Passwords) {
 			return ""
 		}
@@ -83,8 +83,8 @@ func (in *inputs) replacePasswords(value storedValue, with func(storedPassword) 
 	})
 }
 
-// restore returns a deployed value with tokens for its passwords. One that is a variable of the shell has the shell's value.
-func (p *Project) restore(value storedValue, shell types.Mapping) string {
+// restoreValue returns a deployed value with its passwords replaced by tokens. A password that is also set in the shell gets the shell's value.
+func (p *Project) restoreValue(value storedValue, shell types.Mapping) string {
 	return p.deployed.replacePasswords(value, func(stored storedPassword) string {
 		pw := password{stored.Scope, stored.Name, string(stored.Value)}
 		if own, isSet := shell[stored.Name]; isSet && stored.Scope == "" {
@@ -96,7 +96,7 @@ func (p *Project) restore(value storedValue, shell types.Mapping) string {
 		if pw.value == "" {
 			p.fail(nil, "Set "+stored.Name+", or restore the file that defines this variable.", "the secret %s of the last deployment does not exist any more", stored.Secret)
 		}
-		return p.variables.add(pw)
+		return p.variables.addPassword(pw)
 	})
 }
 
@@ -105,31 +105,31 @@ func (p *Project) deployedSecret(name string) string {
 		return value
 	}
 	value, err := p.deployed.Secret(name)
-	if err != nil { // to go on would replace the password
+	if err != nil { // continuing would overwrite the deployed password
 		p.fail(nil, "Try again.", "the secret %s cannot be read: %v", name, err)
 	}
 	p.secrets[name] = strings.TrimRight(value, "\r\n")
 	return p.secrets[name]
 }
 
-// isMissing reports whether this machine lacks a file of the project. Without a checkout it lacks all, so that a stored
-// project cannot make the command send other files of this machine.
+// isMissing reports whether a file of the project is missing locally. For a project loaded from the cluster, every file counts as missing, so that a
+// stored project cannot make the CLI upload arbitrary local files.
 func (p *Project) isMissing(path string) bool {
 	_, err := os.Stat(path)
 	return p.fromCluster || os.IsNotExist(err)
 }
 
-// keptEnvFile returns the deployed variables of an env file that is missing. service is "" unless use is forService.
-func (p *Project) keptEnvFile(path string, use envFileUse, service string) (kept storedEnvFile, ok bool) {
+// deployedEnvFile returns the deployed variables of an env file that is missing locally. service is "" unless use is envFileForService.
+func (p *Project) deployedEnvFile(path string, use envFileUse, service string) (kept storedEnvFile, ok bool) {
 	if !p.isMissing(path) {
 		return kept, false
 	}
-	isThisFile := func(file storedEnvFile) bool { return file.Path == p.stored(path) && file.Use == use }
+	isThisFile := func(file storedEnvFile) bool { return file.Path == p.storedPathKey(path) && file.Use == use }
 	if slices.ContainsFunc(p.deployed.EnvFiles, func(file storedEnvFile) bool { return isThisFile(file) && len(file.Values) > 0 }) {
-		p.needDeployedValues()
+		p.fetchDeployedValues()
 	}
 	for _, file := range p.deployed.EnvFiles {
-		if isThisFile(file) && (!ok || file.Service == service) { // a new service takes those of another
+		if isThisFile(file) && (!ok || file.Service == service) { // a new service gets the values that another service had from this file
 			kept, ok = file, true
 		}
 	}
@@ -140,15 +140,15 @@ func (p *Project) keptEnvFile(path string, use envFileUse, service string) (kept
 	return kept, ok
 }
 
-// withMissingEnvFiles adds the project's env files of the last deployment that are missing, unless the command names others.
+// withMissingEnvFiles adds the last deployment's project env files that are missing locally, unless the command line names env files.
 func (p *Project) withMissingEnvFiles(files []string, named bool) []string {
 	if named && !p.fromCluster {
 		return files
 	}
 	var all []string
 	for _, file := range p.deployed.EnvFiles {
-		path := joined(p.Dir, filepath.FromSlash(file.Path))
-		if file.Use == forProject && p.isMissing(path) {
+		path := resolvePath(p.Dir, filepath.FromSlash(file.Path))
+		if file.Use == envFileForProject && p.isMissing(path) {
 			all = append(all, path)
 		}
 	}
@@ -158,41 +158,41 @@ func (p *Project) withMissingEnvFiles(files []string, named bool) []string {
 	return append(files, all...)
 }
 
-// warnOfMissingOverride tells of an override file that a checkout lacks. Deleting that file is the usual way to end its settings,
-// so they are not kept.
+// warnOfMissingOverride warns if the last deployment had an override file and this checkout has none. Its settings are not kept, because deleting the
+// file is the usual way to remove them.
 func (p *Project) warnOfMissingOverride() {
 	if p.fromCluster || p.deployed.Project == nil {
 		return
 	}
 	for _, name := range p.deployed.Project.Main {
-		if slices.Contains(overrideNames, name) && firstIn(p.Dir, overrideNames) == "" {
+		if slices.Contains(overrideFileNames, name) && firstExistingFile(p.Dir, overrideFileNames) == "" {
 			p.add(config.SeverityWarning, config.Range{}, "To keep these settings, get the file back from the cluster with the command config show.",
 				fmt.Sprintf("the override file %s is missing here, so the settings that it added to generation %d no longer apply", name, p.deployed.Generation))
 		}
 	}
 }
 
-// restoreEnv returns earlier with the deployed variables of a file.
+// restoreEnv returns a copy of earlier, plus the deployed variables of one env file.
 func (p *Project) restoreEnv(values storedValues, shell, earlier types.Mapping) types.Mapping {
 	env := earlier.Clone()
 	for _, name := range state.SortedKeys(values) {
-		env[name] = p.restore(values[name], shell)
-		p.variables.used[name] = true // other variables of the file may have been made from it
+		env[name] = p.restoreValue(values[name], shell)
+		p.variables.used[name] = true // other variables of the file may have been derived from this one
 	}
 	return env
 }
 
 var (
-	secretReference = pattern(`\bsecret\.(\w+)[^\w-]`)
-	anyReference    = pattern(`\$\$|\$(\w+)|\$\{(\w+)(:?[-+])?`)
+	secretReferencePattern   = lazyRegexp(`\bsecret\.(\w+)[^\w-]`)
+	variableReferencePattern = lazyRegexp(`\$\$|\$(\w+)|\$\{(\w+)(:?[-+])?`)
 )
 
-// unsetSecrets returns the deployed values of the passwords that env lacks, and that the files use without a default.
-func (p *Project) unsetSecrets(env types.Mapping) types.Mapping {
+// restoreUnsetPasswords returns the deployed values of the passwords that env lacks and that the Compose files use without a default.
+func (p *Project) restoreUnsetPasswords(env types.Mapping) types.Mapping {
 	texts := slices.Collect(maps.Values(p.Source.Files))
 	required, optional := map[string]bool{}, map[string]bool{}
 	for _, text := range texts {
-		for _, found := range anyReference().FindAllSubmatch(text, -1) {
+		for _, found := range variableReferencePattern().FindAllSubmatch(text, -1) {
 			if name := string(found[1]) + string(found[2]); len(found[3]) > 0 {
 				optional[name] = true
 			} else {
@@ -201,20 +201,20 @@ func (p *Project) unsetSecrets(env types.Mapping) types.Mapping {
 		}
 	}
 	isLacking := func(name string) bool {
-		word := regexp.MustCompile(`\b` + regexp.QuoteMeta(name) + `\b`) // environment and secrets can name a variable without a dollar sign
+		word := regexp.MustCompile(`\b` + regexp.QuoteMeta(name) + `\b`) // the keys environment and secrets can refer to a variable without a dollar sign
 		_, isSet := env[name]
 		return !isSet && (required[name] || !optional[name] && slices.ContainsFunc(texts, word.Match))
 	}
 	if slices.ContainsFunc(state.SortedKeys(p.deployed.projectVariables()), isLacking) {
-		p.needDeployedValues()
+		p.fetchDeployedValues()
 	}
 	kept := types.Mapping{}
 	for name, value := range p.deployedPasswords(required) {
 		if !isLacking(name) {
 			continue
 		}
-		kept[name] = p.restore(value, nil)
-		p.add(config.SeverityWarning, config.Range{}, "To make the variable empty, write "+name+"= into .env.", fmt.Sprintf("the variable %s is not set, so it keeps its deployed value", name))
+		kept[name] = p.restoreValue(value, nil)
+		p.warnUnset(config.Range{}, "To make the variable empty, write "+name+"= into .env.", fmt.Sprintf("the variable %s is not set, so it keeps its deployed value", name))
 	}
 	return kept
 }
@@ -222,9 +222,9 @@ func (p *Project) unsetSecrets(env types.Mapping) types.Mapping {
 // deployedPasswords returns the project's variables that were passwords in the last deployment.
 func (p *Project) deployedPasswords(required map[string]bool) storedValues {
 	d, all := &p.deployed, storedValues{}
-	if d.Project == nil { // an earlier release has deployed it, and named each secret after its variable
-		for _, found := range secretReference().FindAllStringSubmatch(d.Model, -1) {
-			if name := found[1]; required[name] || d.setsSecret(name, name) {
+	if d.Project == nil { // deployed by an earlier release, which stored no project and named each secret after its variable
+		for _, found := range secretReferencePattern().FindAllStringSubmatch(d.Model, -1) {
+			if name := found[1]; required[name] || d.setsVariableFromSecret(name, name) {
 				d.Passwords = append(d.Passwords, storedPassword{Name: name, Secret: name})
 				all[name] = storedValue(fmt.Sprintf("\x00%d\x00", len(d.Passwords)-1))
 			}
@@ -233,16 +233,16 @@ func (p *Project) deployedPasswords(required map[string]bool) storedValues {
 	}
 	all = d.projectVariables()
 	maps.DeleteFunc(all, func(name string, value storedValue) bool {
-		return !storedToken().MatchString(string(value)) && !slices.Contains(d.Hidden, name)
+		return !storedPasswordPattern().MatchString(string(value)) && !slices.Contains(d.Hidden, name)
 	})
 	return all
 }
 
 // projectVariables returns the variables of the shell and of the project's own env files.
-func (in *inputs) projectVariables() storedValues {
+func (in *storedInputs) projectVariables() storedValues {
 	all := storedValues{}
 	for _, file := range in.EnvFiles {
-		if file.Use == forProject {
+		if file.Use == envFileForProject {
 			maps.Copy(all, file.Values)
 		}
 	}
@@ -250,36 +250,36 @@ func (in *inputs) projectVariables() storedValues {
 	return all
 }
 
-// setsSecret reports whether the deployed model gives a container a variable whose value has a secret with a matching name.
-func (d *deployment) setsSecret(variable, secretPattern string) bool {
+// setsVariableFromSecret reports whether the deployed model sets a container's variable from a secret whose name matches secretPattern.
+func (d *lastDeployment) setsVariableFromSecret(variable, secretPattern string) bool {
 	return regexp.MustCompile(`(?m)^ *"?` + regexp.QuoteMeta(variable) + `"? *= .*\bsecret\.` + secretPattern + `\b`).MatchString(d.Model)
 }
 
-// checkNoPasswordIsEmptied protects a project that an earlier release has deployed. The cluster does not have its variables, so
-// an unset one cannot keep its value unless a secret has the same name.
+// checkNoPasswordIsEmptied fails if an unset variable would erase a password that an earlier release deployed. That release stored no variables, so
+// an unset variable can keep its value only if a secret has the same name.
 func (t *translator) checkNoPasswordIsEmptied(s *service, variable string) {
 	d, at := &t.project.deployed, s.at.in("environment", variable)
-	written := t.docs.written(at)
+	written := t.docs.exactNode(at)
 	if d.Project != nil || d.Model == "" || written == nil || t.variables.token.MatchString(*s.Environment[variable]) {
 		return
 	}
-	for _, name := range withoutDefault(written.Value) {
-		if t.variables.unset[name] && d.setsSecret(variable, `\w+`) {
+	for _, name := range variablesWithoutDefault(written.Value) {
+		if t.variables.unset[name] && d.setsVariableFromSecret(variable, `\w+`) {
 			t.fail(at, "Deploy once from the checkout that has the .env file; from then on the cluster keeps the values. To make the variable empty, write "+name+"= into .env.",
 				"the variable %s is not set, so %s would lose its deployed password", name, variable)
 		}
 	}
 }
 
-// includedValue returns the deployed value of a variable that only the missing env file of an included project has set.
+// includedValue returns the deployed value of a variable that was set only by an included project's env file, which is now missing.
 func (p *Project) includedValue(name string) (value string, ok bool) {
 	for _, path := range p.includedEnvFiles {
-		file, kept := p.keptEnvFile(path, forInclude, "")
+		file, kept := p.deployedEnvFile(path, envFileForInclude, "")
 		stored, has := file.Values[name]
-		if !kept || !has || p.fromCluster { // the loader has read those of a stored project
+		if !kept || !has || p.fromCluster { // for a project from the cluster, the loader has already read these env files
 			continue
 		}
-		next := p.restore(stored, nil)
+		next := p.restoreValue(stored, nil)
 		if ok && next != value {
 			p.fail(nil, "Restore the missing env files, or run isonomia up --system NAME outside this directory.", "the missing env files of several included projects had different values for %s", name)
 		}
@@ -288,15 +288,15 @@ func (p *Project) includedValue(name string) (value string, ok bool) {
 	return value, ok
 }
 
-// withoutKeptEnvFiles returns the text of a YAML file for the loader, which refuses an include whose env file is missing. The
-// loader skips /dev/null on every operating system, and includedValue then supplies the variables.
-func (p *Project) withoutKeptEnvFiles(file string, text []byte) []byte {
-	nodes := p.keptIncludeEnvs[file]
+// replaceMissingEnvFiles returns a YAML file's text with /dev/null in place of the missing env files of its includes, which the loader would reject.
+// The loader skips /dev/null on every operating system, and includedValue then supplies the variables.
+func (p *Project) replaceMissingEnvFiles(file string, text []byte) []byte {
+	nodes := p.missingIncludeEnvs[file]
 	if len(nodes) == 0 {
 		return text
 	}
 	lines := strings.Split(string(text), "\n")
-	for _, n := range slices.Backward(nodes) { // a replacement shifts the columns after it
+	for _, n := range slices.Backward(nodes) { // go backwards, because a replacement shifts the columns after it
 		if n.Line > len(lines) {
 			continue
 		}
@@ -307,11 +307,11 @@ func (p *Project) withoutKeptEnvFiles(file string, text []byte) []byte {
 	return []byte(strings.Join(lines, "\n"))
 }
 
-// includedEnvs returns the variables of the included projects. The loader reads their files, and does not say what it found.
-func (p *Project) includedEnvs() (all []readEnv) {
+// readIncludedEnvs reads the env files of included projects. The Compose loader reads them too, but does not return their variables.
+func (p *Project) readIncludedEnvs() (all []loadedEnvFile) {
 	for _, path := range p.includedEnvFiles {
-		file := readEnv{path: path, use: forInclude}
-		if kept, ok := p.keptEnvFile(path, forInclude, ""); ok {
+		file := loadedEnvFile{path: path, use: envFileForInclude}
+		if kept, ok := p.deployedEnvFile(path, envFileForInclude, ""); ok {
 			file.values = p.restoreEnv(kept.Values, nil, types.Mapping{})
 		} else if text, err := readText(path); err == nil && !p.fromCluster {
 			file.values = p.parseEnv(envFile{path: path, text: text}, p.spec.Environment, types.Mapping{})
@@ -328,7 +328,7 @@ func (p *Project) includedEnvs() (all []readEnv) {
 
 func warningID(summary string) string { return fmt.Sprintf("%.6x", sha256.Sum256([]byte(summary))) }
 
-// WasShown reports whether the last deployment had the same warning about the files.
+// WasShown reports whether the same warning was already shown for the last deployment.
 func (m *Model) WasShown(d config.Diagnostic) bool {
 	return d.Severity == config.SeverityWarning && slices.Contains(m.project.deployed.Warnings, warningID(d.Summary))
 }

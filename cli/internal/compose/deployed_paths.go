@@ -8,21 +8,21 @@ import (
 	"github.com/isonomia-mesh/isonomia/model/state"
 )
 
-// seenPath is a file or a directory that a translation has looked at.
-type seenPath struct {
+// recordedPath is a file or a directory that a translation has looked at.
+type recordedPath struct {
 	kind    pathKind
-	content string // with tokens; "" unless the file became a secret or a part of the model
+	content string // with tokens in place of passwords; empty unless the file became a secret or part of the model
 }
 
-// keptPath returns what the last deployment had at a path that is missing now.
-func (p *Project) keptPath(path string) (kept storedPath, ok bool) {
-	kept, ok = p.deployed.Paths[p.stored(path)]
+// deployedPath returns the last deployment's record of a path, if the path is now missing locally.
+func (p *Project) deployedPath(path string) (kept storedPath, ok bool) {
+	kept, ok = p.deployed.Paths[p.storedPathKey(path)]
 	return kept, ok && p.isMissing(path)
 }
 
-// kindOf returns what a path of the project is. If it is missing, that is what it was in the last deployment.
-func (t *translator) kindOf(path string) (kind pathKind) {
-	kept, isKept := t.project.keptPath(path)
+// recordPathKind returns and records whether a path is a file or a directory. A missing path keeps its kind from the last deployment.
+func (t *translator) recordPathKind(path string) (kind pathKind) {
+	kept, isKept := t.project.deployedPath(path)
 	switch info, err := os.Stat(path); {
 	case isKept:
 		kind = kept.Kind
@@ -33,25 +33,26 @@ func (t *translator) kindOf(path string) (kind pathKind) {
 	default:
 		kind = filePath
 	}
-	seen := t.paths[t.project.stored(path)]
+	seen := t.paths[t.project.storedPathKey(path)]
 	seen.kind = kind
-	t.paths[t.project.stored(path)] = seen
+	t.paths[t.project.storedPathKey(path)] = seen
 	return kind
 }
 
-func (t *translator) isFile(path string) bool { return t.kindOf(path) == filePath }
+func (t *translator) isFile(path string) bool { return t.recordPathKind(path) == filePath }
 
-// readSmallFile reads a file whose content becomes a secret or a part of the model. read is only called if the file is here.
-func (t *translator) readSmallFile(at place, path string, read func(string) ([]byte, error)) (string, error) {
-	if kept, ok := t.project.keptPath(path); ok && kept.Kind == filePath {
+// readSmallFile returns the content of a file that becomes a secret or part of the model. If the file is missing locally, it returns the deployed
+// content without calling read.
+func (t *translator) readSmallFile(at keyPath, path string, read func(string) ([]byte, error)) (string, error) {
+	if kept, ok := t.project.deployedPath(path); ok && kept.Kind == filePath {
 		known := len(t.project.diagnostics)
-		t.project.needDeployedValues()
+		t.project.fetchDeployedValues()
 		t.diagnostics = append(t.diagnostics, t.project.diagnostics[known:]...)
 	}
-	if kept, ok := t.project.keptPath(path); ok && kept.Content != "" {
-		t.noteKept(at, t.relative(path), "content")
+	if kept, ok := t.project.deployedPath(path); ok && kept.Content != "" {
+		t.warnOfKeptPath(at, t.displayPath(path), "content")
 		known := len(t.project.diagnostics)
-		content := t.variables.reveal(t.project.restore(kept.Content, nil))
+		content := t.variables.reveal(t.project.restoreValue(kept.Content, nil))
 		t.diagnostics = append(t.diagnostics, t.project.diagnostics[known:]...)
 		return content, nil
 	}
@@ -62,16 +63,16 @@ func (t *translator) readSmallFile(at place, path string, read func(string) ([]b
 	return string(raw), err
 }
 
-func readSecretFile(path string) ([]byte, error) { return readRegular(path, state.MaxSecret) }
+func readSecretFile(path string) ([]byte, error) { return readRegularFile(path, state.MaxSecret) }
 
-// remember notes the content of a file from readSmallFile, with tokens, and returns it.
-func (t *translator) remember(path, content string) string {
-	t.paths[t.project.stored(path)] = seenPath{kind: filePath, content: content}
+// recordFileContent records a file's content (with tokens in place of passwords) for the next deployment, and returns it.
+func (t *translator) recordFileContent(path, content string) string {
+	t.paths[t.project.storedPathKey(path)] = recordedPath{kind: filePath, content: content}
 	return content
 }
 
-// keepPackages gives a service of the model the packages that it had in the last deployment. It reports whether there are any.
-func (t *translator) keepPackages(service string) bool {
+// keepDeployedPackages makes a service reuse the packages of its last deployment, and reports whether it had any.
+func (t *translator) keepDeployedPackages(service string) bool {
 	trees := map[string]string{}
 	for key, id := range t.project.deployed.Packages {
 		if name, _ := config.SplitPackageKey(key); name == service {
@@ -84,8 +85,8 @@ func (t *translator) keepPackages(service string) bool {
 	return len(trees) > 0
 }
 
-// noteKept warns of something that is missing in a checkout. Without a checkout, that is expected of everything.
-func (t *translator) noteKept(at place, missing, what string) {
+// warnOfKeptPath warns that a missing path keeps its deployed content. It is silent for a project from the cluster, which has no local files.
+func (t *translator) warnOfKeptPath(at keyPath, missing, what string) {
 	if !t.project.fromCluster {
 		t.add(config.SeverityWarning, t.docs.position(at), "", fmt.Sprintf("%s is missing here, so the %s that was deployed in generation %d is kept", missing, what, t.project.deployed.Generation))
 	}

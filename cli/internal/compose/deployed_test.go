@@ -10,6 +10,7 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/isonomia-mesh/isonomia/internal/testkit"
 	"github.com/isonomia-mesh/isonomia/model/config"
 	"github.com/isonomia-mesh/isonomia/model/state"
 	"github.com/isonomia-mesh/isonomia/node/api"
@@ -103,9 +104,7 @@ func reload(t *testing.T, p *Project, d *Deployed, environ ...string) *Project {
 
 func write(t *testing.T, p *Project, name, text string) {
 	t.Helper()
-	if err := os.WriteFile(filepath.Join(p.Dir, name), []byte(text), 0o644); err != nil {
-		t.Fatal(err)
-	}
+	testkit.Check(t, os.WriteFile(filepath.Join(p.Dir, name), []byte(text), 0o644))
 }
 
 func TestWholeCheckoutReadsNoDeployedValue(t *testing.T) {
@@ -141,9 +140,7 @@ func TestMissingFilesKeepTheirDeployedValues(t *testing.T) {
 			p.Imports = true
 			m := p.Translate(nil)
 			d := deploy(t, m)
-			if err := os.RemoveAll(filepath.Join(p.Dir, missing)); err != nil {
-				t.Fatal(err)
-			}
+			testkit.Check(t, os.RemoveAll(filepath.Join(p.Dir, missing)))
 			for range 2 { // the second deployment from such a checkout has only what the first has stored
 				again := reload(t, p, d).Translate(nil)
 				isSameModel(t, again, m)
@@ -166,9 +163,7 @@ func TestStoredProject(t *testing.T) {
 		sameWithoutCheckout(t, reload(t, p, nil, "PWD="+p.Dir).Translate(nil))
 	}
 	d := deploy(t, reload(t, p, nil, "OTHER_TOKEN=unused").Translate(nil))
-	if err := os.Remove(filepath.Join(p.Dir, "compose.override.yaml")); err != nil {
-		t.Fatal(err)
-	}
+	testkit.Check(t, os.Remove(filepath.Join(p.Dir, "compose.override.yaml")))
 	if said := reload(t, p, d).Translate(nil).Diagnostics.Text(p.Source, 0, false); !strings.Contains(said, "compose.override.yaml is missing here") {
 		t.Errorf("no warning of the override file in\n%s", said)
 	}
@@ -181,9 +176,7 @@ func TestStoredProject(t *testing.T) {
 func TestStoredProjectReadsNothingOfThisMachine(t *testing.T) {
 	t.Parallel()
 	private := filepath.Join(t.TempDir(), "private")
-	if err := os.WriteFile(private, []byte("# hush\n"), 0o600); err != nil {
-		t.Fatal(err)
-	}
+	testkit.Check(t, os.WriteFile(private, []byte("# hush\n"), 0o600))
 	for _, yaml := range []string{
 		web + "    secrets: [s]\nsecrets: {s: {file: PRIVATE}}", web + "    configs: [c]\nconfigs: {c: {file: PRIVATE}}", web + "    env_file: PRIVATE",
 		web + "include: [PRIVATE]", web + "    build: {dockerfile: PRIVATE}", web + "    volumes: ['../../../../../../..PRIVATE:/p:ro']",
@@ -235,9 +228,7 @@ func TestSecretThatWasSetByHandStays(t *testing.T) {
 	p := load(t, web+"    environment: {URL: $URL}", files{".env": "DB_PASSWORD=old\nURL=pg://me:${DB_PASSWORD}@db"})
 	d := deploy(t, p.Translate(nil))
 	d.Secret = func(string) (string, error) { return "rotated", nil }
-	if err := os.Remove(filepath.Join(p.Dir, ".env")); err != nil {
-		t.Fatal(err)
-	}
+	testkit.Check(t, os.Remove(filepath.Join(p.Dir, ".env")))
 	for want, environ := range map[string][]string{"rotated": nil, "of the shell": {"DB_PASSWORD=of the shell"}} {
 		if got := reload(t, p, d, environ...).Translate(nil).Secrets; !maps.Equal(got, map[string]string{"DB_PASSWORD": want}) {
 			t.Errorf("%q, want %s", got, want)

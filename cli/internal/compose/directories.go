@@ -15,46 +15,46 @@ import (
 	"github.com/isonomia-mesh/isonomia/internal/text/shellword"
 )
 
-// Under Docker, the machine and the container share a directory of the project. Here the container has a copy.
+// Texts for warnings about mounted project directories: Docker shares such a directory with the container, but Isonomia gives it a copy.
 
 const (
-	copiedOnce  = "%s is data, so only the first deploy copies it to the cluster; later edits on this computer do not arrive in the container by themselves, and what services write does not appear on this computer"
-	useNodePath = "To share files with a node's own programs, mount an absolute path outside the project."
+	copiedOnceWarning = "%s is data, so only the first deploy copies it to the cluster; later edits on this computer do not arrive in the container by themselves, and what services write does not appear on this computer"
+	useHostPathHint   = "To share files with a node's own programs, mount an absolute path outside the project."
 )
 
-// warnOfDirectory says so for all but read-only directories with files, which are configuration.
-func (t *translator) warnOfDirectory(s *store) {
+// warnOfDirectory warns that the container gets only a copy of a mounted directory. Non-empty read-only directories need no warning.
+func (t *translator) warnOfDirectory(s *storageService) {
 	if s.path == "" || isFile(s.path) {
 		return
 	}
-	shown := t.relative(s.path)
+	shown := t.displayPath(s.path)
 	switch empty := hasNoFiles(s.path); {
 	case s.isVolume && empty:
-		t.warn(s.at, useNodePath+t.copyCommands(s.path), copiedOnce, shown)
-	case s.isVolume: // a command for all of its files would replace newer ones
+		t.warn(s.at, useHostPathHint+t.copyCommands(s.path), copiedOnceWarning, shown)
+	case s.isVolume: // suggest no command that copies the whole directory, because it would overwrite newer files
 		t.warn(s.at, "If no service writes to this directory, add :ro wherever it is mounted. Each deploy then brings your edits to the cluster. "+
-			"Otherwise each deploy offers to copy the edited files that git tracks, and isonomia cp copies any file. "+useNodePath, copiedOnce, shown)
+			"Otherwise each deploy offers to copy the edited files that git tracks, and isonomia cp copies any file. "+useHostPathHint, copiedOnceWarning, shown)
 	case empty:
-		t.warn(s.at, useNodePath, "the mounted directory %s has no files, and files that you add to it arrive in the container only with the next deploy", shown)
+		t.warn(s.at, useHostPathHint, "the mounted directory %s has no files, and files that you add to it arrive in the container only with the next deploy", shown)
 	}
 }
 
-// fileName matches what is usually the name of a file, such as nginx.conf or Caddyfile, but not conf.d.
-var fileName = pattern(`(?i)(\.\w{2,}|file)$`)
+// fileNamePattern matches what is usually the name of a file, such as nginx.conf or Caddyfile, but not conf.d.
+var fileNamePattern = lazyRegexp(`(?i)(\.\w{2,}|file)$`)
 
-// meansEmptyDirectory reports whether a read-only mount of a missing path should get an empty directory, as under Docker. A missing
-// file is an error, and so is a path whose files the deployed service may have.
+// meansEmptyDirectory reports whether a read-only mount of a missing path should get an empty directory, as under Docker. It should not if the path
+// looks like a file, or if the deployed service may have files there; both are errors.
 func (t *translator) meansEmptyDirectory(s *service, m mount) bool {
 	p := t.project
-	if p.fromCluster { // only a checkout can tell that a path is missing
-		return t.kindOf(m.Source) == missingPath && strings.Contains(p.deployed.Model, strconv.Quote(tmpfs(m)))
+	if p.fromCluster { // without a checkout, repeat the decision of the last deployment
+		return t.recordPathKind(m.Source) == missingPath && strings.Contains(p.deployed.Model, strconv.Quote(formatTmpfs(m)))
 	}
-	mayLoseFiles := p.MayBeDeployed || p.deployed.mountsAt(s.name, m.Target)
-	isLikeFile := fileName().MatchString(m.Source) || fileName().MatchString(m.Target)
-	return t.kindOf(m.Source) == missingPath && p.isMissing(m.Source) && !mayLoseFiles && !isLikeFile
+	mayLoseFiles := p.MayBeDeployed || p.deployed.hasMountAt(s.name, m.Target)
+	isLikeFile := fileNamePattern().MatchString(m.Source) || fileNamePattern().MatchString(m.Target)
+	return t.recordPathKind(m.Source) == missingPath && p.isMissing(m.Source) && !mayLoseFiles && !isLikeFile
 }
 
-// hasNoFiles reports whether a directory is missing, or has only directories and what keeps them in a repository.
+// hasNoFiles reports whether a directory is missing, or contains only subdirectories and placeholder files such as .gitkeep.
 func hasNoFiles(dir string) bool {
 	placeholders := []string{".gitkeep", ".keep", ".gitignore", ".placeholder", ".DS_Store"}
 	entries, err := os.ReadDir(dir)
@@ -69,11 +69,11 @@ func hasNoFiles(dir string) bool {
 	})
 }
 
-// copyCommands returns the part of a hint that copies a directory's files in and out; "" if no service is fit for that.
+// copyCommands returns a hint with cp commands that copy a directory out of a container and back, or "" if no service is suitable.
 func (t *translator) copyCommands(dir string) string {
 	local := dir
-	if absolute(".") == t.project.Dir {
-		local = t.relative(dir)
+	if absPath(".") == t.project.Dir {
+		local = t.displayPath(dir)
 	}
 	command := func(from, to string) string {
 		return fmt.Sprintf("\n  isonomia cp --system %s %s %s", modelName(t.project.spec.Name), shellword.Quote(from+"/."), shellword.Quote(to))
@@ -81,9 +81,9 @@ func (t *translator) copyCommands(dir string) string {
 	for _, s := range t.services {
 		for _, m := range t.mountsOf(s) {
 			writes := m.Type == types.VolumeTypeBind && !m.ReadOnly && filepath.Clean(m.Source) == dir
-			if writes && !s.isJob && !s.isServer() {
+			if writes && !s.isJob && !s.isReplicatedPostgres() {
 				inside := s.name + ":" + path.Clean(m.Target)
-				return " Or copy the files out of the container and back in:" + command(inside, local) + command(local, inside) // the first makes a missing directory
+				return " Or copy the files out of the container and back in:" + command(inside, local) + command(local, inside) // copy out first, which creates the local directory if it is missing
 			}
 		}
 	}

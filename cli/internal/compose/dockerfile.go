@@ -9,31 +9,31 @@ import (
 	"slices"
 )
 
-// DockerfileBuild returns the build of a Dockerfile that has its directory as the context, or nil if the file is none.
+// DockerfileBuild returns a build of file with its directory as the context, or nil if file is not a Dockerfile.
 func DockerfileBuild(file, tag string) *Build {
 	if !regexp.MustCompile(`(?i)(^|\.)(docker|container)file($|\.)`).MatchString(filepath.Base(file)) || !isFile(file) || isBinary(file) {
 		return nil
 	}
-	file = absolute(file)
+	file = absPath(file)
 	return &Build{Tag: tag, Context: filepath.Dir(file), flags: []string{"--file=" + file}}
 }
 
-// isBinary tells an archive such as dockerfile.tar from a text.
+// isBinary reports whether a file is binary, to distinguish an archive such as dockerfile.tar from a Dockerfile.
 func isBinary(file string) bool {
 	const enough = 4 << 10
 	f, err := os.Open(file)
 	if err != nil {
-		return false // the builder says why
+		return false // the image builder will report the error
 	}
 	defer f.Close()
 	head, _ := io.ReadAll(io.LimitReader(f, enough))
 	return slices.Contains(head, 0)
 }
 
-// impliedFile stands for Options.Implied in messages.
-const impliedFile = "(the implied compose.yaml)"
+// impliedFileName is the file name that messages use for the generated Compose text in Options.Implied.
+const impliedFileName = "(the implied compose.yaml)"
 
-// ForDockerfile returns a Compose file that builds and runs its directory. It publishes the port, unless that is 0.
+// ForDockerfile returns a Compose file that builds and runs the Dockerfile in the project directory. It publishes port, unless port is 0.
 func ForDockerfile(port int) string {
 	text := "services:\n  app:\n    build: .\n"
 	if port != 0 {
@@ -42,9 +42,9 @@ func ForDockerfile(port int) string {
 	return text
 }
 
-func (p *Project) textOf(file string) ([]byte, error) {
-	if file == impliedFile {
-		return []byte(p.implied), nil
+func (p *Project) readComposeText(file string) ([]byte, error) {
+	if file == impliedFileName {
+		return []byte(p.impliedText), nil
 	}
 	return readText(file)
 }

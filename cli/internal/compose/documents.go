@@ -20,39 +20,39 @@ import (
 )
 
 const (
-	maxFile      = 1 << 20 // bytes of a YAML or env file
-	maxDocuments = 100
-	maxExpanded  = 8 << 20 // bytes that aliases, or variables, may expand to
-	nodeBytes    = 64      // what a node counts for, beside its text
-	maxExtends   = 10      // steps that are followed to find a line
+	maxFileBytes          = 1 << 20 // the maximum size of a YAML or env file, in bytes
+	maxDocuments          = 100
+	maxExpandedBytes      = 8 << 20 // the maximum size after expanding YAML aliases or variables, in bytes
+	yamlNodeOverheadBytes = 64      // the bytes that each YAML node adds to the expanded size, besides its text
+	maxExtendsDepth       = 10      // how many levels of extends are followed to find a key's source line
 )
 
-// place is a path of keys in a project. An item of a list is named by a part of it, such as a mount's target.
-type place []string
+// keyPath is a path of YAML keys in a project. A list item is identified by part of its value, such as a mount's target.
+type keyPath []string
 
-func (at place) in(keys ...string) place { return slices.Concat(at, keys) }
-func (at place) String() string          { return strings.Join(at, ".") }
+func (at keyPath) in(keys ...string) keyPath { return slices.Concat(at, keys) }
+func (at keyPath) String() string            { return strings.Join(at, ".") }
 
-// documents has the project as it was written, because the loader keeps no positions.
-type documents struct {
-	all          []document        // a later one overrides an earlier one
-	interpolated map[string]string // by the text as written
+// yamlDocuments holds the project's YAML syntax trees, to find source positions, which the Compose loader discards.
+type yamlDocuments struct {
+	all          []yamlDocument    // later documents override earlier ones
+	interpolated map[string]string // maps a value as written to its value after variable substitution
 }
 
-type document struct {
+type yamlDocument struct {
 	file string
 	root *yaml.Node
 }
 
-// hit is the part of a place that one document has.
-type hit struct {
+// pathMatch is the longest prefix of a keyPath that one YAML document contains.
+type pathMatch struct {
 	file       string
 	key, value *yaml.Node
 	depth      int
 }
 
 func readText(file string) ([]byte, error) {
-	text, err := readRegular(file, maxFile)
+	text, err := readRegularFile(file, maxFileBytes)
 	if err != nil {
 		return nil, err
 	}
@@ -65,12 +65,12 @@ func readText(file string) ([]byte, error) {
 	return text, nil
 }
 
-// readDocument reads a file and those that it names, whose paths begin in dir, and checks the limits.
+// readDocument reads a Compose file and the files that it includes or extends (relative to dir), and enforces the size limits.
 func (p *Project) readDocument(file, dir string, env types.Mapping) []byte {
 	if text, seen := p.Source.Files[file]; seen {
 		return text
 	}
-	text, err := p.textOf(file)
+	text, err := p.readComposeText(file)
 	if err != nil {
 		p.add(config.SeverityError, config.Range{}, "", err.Error())
 		return nil
@@ -82,37 +82,37 @@ func (p *Project) readDocument(file, dir string, env types.Mapping) []byte {
 		case errors.Is(err, io.EOF):
 			return text
 		case err != nil:
-			p.add(config.SeverityError, lineIn(file, err), "Indent with spaces, and quote values with special characters.", err.Error())
+			p.add(config.SeverityError, errorPosition(file, err), "Indent with spaces, and quote values with special characters.", err.Error())
 		case max(len(p.docs.all), len(p.Source.Files)) > maxDocuments:
-			p.add(config.SeverityError, rangeOf(file, &doc), "Merge some of the YAML files or documents.", fmt.Sprintf("the project has more than %d YAML documents", maxDocuments))
-		case expandedSize(&doc, map[*yaml.Node]int{}) > maxExpanded:
-			p.add(config.SeverityError, rangeOf(file, &doc), "Use fewer nested YAML aliases, and no alias that refers to itself.", fmt.Sprintf("with its YAML aliases, the file expands to more than %d MiB", maxExpanded>>20))
+			p.add(config.SeverityError, sourceRange(file, &doc), "Merge some of the YAML files or documents.", fmt.Sprintf("the project has more than %d YAML documents", maxDocuments))
+		case expandedSize(&doc, map[*yaml.Node]int{}) > maxExpandedBytes:
+			p.add(config.SeverityError, sourceRange(file, &doc), "Use fewer nested YAML aliases, and no alias that refers to itself.", fmt.Sprintf("with its YAML aliases, the file expands to more than %d MiB", maxExpandedBytes>>20))
 		case len(doc.Content) > 0:
-			p.readNamed(document{file, doc.Content[0]}, dir, env)
+			p.addDocumentWithIncludes(yamlDocument{file, doc.Content[0]}, dir, env)
 		}
 	}
 	return text
 }
 
-// readNamed adds the files of a document's include and extends, and then the document.
-func (p *Project) readNamed(doc document, dir string, env types.Mapping) {
+// addDocumentWithIncludes reads the files that doc includes or extends, and then adds doc itself.
+func (p *Project) addDocumentWithIncludes(doc yamlDocument, dir string, env types.Mapping) {
 	var names []*yaml.Node
-	for _, item := range items(p.docs.value(doc.root, "include")) {
-		paths := items(cmp.Or(p.docs.value(item, "path"), item))
+	for _, item := range yamlItems(p.docs.value(doc.root, "include")) {
+		paths := yamlItems(cmp.Or(p.docs.value(item, "path"), item))
 		names = append(names, paths...)
 		p.noteIncludedEnvFiles(doc, item, paths, dir, env)
 	}
 	if services := p.docs.value(doc.root, "services"); services != nil {
 		for _, s := range services.Content {
-			names = append(names, items(p.docs.value(s, "extends", "file"))...)
+			names = append(names, yamlItems(p.docs.value(s, "extends", "file"))...)
 		}
 	}
 	for _, n := range names {
-		name, _ := template.Substitute(n.Value, env.Resolve) // the loader reports that error, and a missing file
-		if file := joined(dir, name); isRemote(name) {
-			p.add(config.SeverityError, rangeOf(doc.file, n), "Download the file into the project directory, and include that copy.", "only local files can be included")
+		name, _ := template.Substitute(n.Value, env.Resolve) // the Compose loader reports substitution errors and missing files
+		if file := resolvePath(dir, name); isRemoteURL(name) {
+			p.add(config.SeverityError, sourceRange(doc.file, n), "Download the file into the project directory, and include that copy.", "only local files can be included")
 		} else if !p.mayInclude(file) {
-			p.add(config.SeverityError, rangeOf(doc.file, n), needsCheckout, "a project that is deployed from the files stored in the cluster cannot include a file by its absolute path")
+			p.add(config.SeverityError, sourceRange(doc.file, n), needsCheckoutHint, "a project that is deployed from the files stored in the cluster cannot include a file by its absolute path")
 		} else if name != "" && isFile(file) {
 			p.readDocument(file, filepath.Dir(file), env)
 		}
@@ -120,19 +120,19 @@ func (p *Project) readNamed(doc document, dir string, env types.Mapping) {
 	p.docs.all = append(p.docs.all, doc)
 }
 
-const needsCheckout = "Deploy from a directory that has the project's files, such as a Git checkout."
+const needsCheckoutHint = "Deploy from a directory that has the project's files, such as a Git checkout."
 
-// noteIncludedEnvFiles finds the env files that the loader will read for an item of include.
-func (p *Project) noteIncludedEnvFiles(doc document, item *yaml.Node, paths []*yaml.Node, dir string, env types.Mapping) {
+// noteIncludedEnvFiles records the env files that the Compose loader will read for one entry of include.
+func (p *Project) noteIncludedEnvFiles(doc yamlDocument, item *yaml.Node, paths []*yaml.Node, dir string, env types.Mapping) {
 	path := func(n *yaml.Node) string {
-		name, _ := template.Substitute(n.Value, env.Resolve) // the loader reports that error
-		return absolute(joined(dir, name))
+		name, _ := template.Substitute(n.Value, env.Resolve) // the Compose loader reports substitution errors
+		return absPath(resolvePath(dir, name))
 	}
 	var files []string
-	for _, n := range items(p.docs.value(item, "env_file")) {
+	for _, n := range yamlItems(p.docs.value(item, "env_file")) {
 		files = append(files, path(n))
-		if _, isKept := p.keptEnvFile(path(n), forInclude, ""); isKept && !p.fromCluster {
-			p.keptIncludeEnvs[doc.file] = append(p.keptIncludeEnvs[doc.file], n)
+		if _, isKept := p.deployedEnvFile(path(n), envFileForInclude, ""); isKept && !p.fromCluster {
+			p.missingIncludeEnvs[doc.file] = append(p.missingIncludeEnvs[doc.file], n)
 		}
 	}
 	switch own := p.docs.value(item, "project_directory"); {
@@ -144,14 +144,14 @@ func (p *Project) noteIncludedEnvFiles(doc document, item *yaml.Node, paths []*y
 	}
 	for _, file := range files {
 		if !p.mayInclude(file) {
-			p.add(config.SeverityError, rangeOf(doc.file, item), needsCheckout, "a project that is deployed from the files stored in the cluster cannot include an env file by its absolute path")
+			p.add(config.SeverityError, sourceRange(doc.file, item), needsCheckoutHint, "a project that is deployed from the files stored in the cluster cannot include an env file by its absolute path")
 		} else if !slices.Contains(p.includedEnvFiles, file) {
 			p.includedEnvFiles = append(p.includedEnvFiles, file)
 		}
 	}
 }
 
-func isRemote(name string) bool {
+func isRemoteURL(name string) bool {
 	return strings.Contains(name, "://") || strings.HasPrefix(name, "git@")
 }
 
@@ -160,17 +160,17 @@ func expandedSize(n *yaml.Node, known map[*yaml.Node]int) int {
 	if size, ok := known[n]; ok {
 		return size
 	}
-	known[n] = maxExpanded + 1 // if it contains itself
-	size := nodeBytes + len(n.Value)
+	known[n] = maxExpandedBytes + 1 // a node that contains itself then exceeds the limit
+	size := yamlNodeOverheadBytes + len(n.Value)
 	for _, inner := range n.Content {
-		size = min(size+expandedSize(inner, known), maxExpanded+1)
+		size = min(size+expandedSize(inner, known), maxExpandedBytes+1)
 	}
 	known[n] = size
 	return size
 }
 
-// items returns the items of a list. Any other value is a list of one.
-func items(n *yaml.Node) []*yaml.Node {
+// yamlItems returns the items of a YAML list. Any other value is treated as a list with one item.
+func yamlItems(n *yaml.Node) []*yaml.Node {
 	if n == nil {
 		return nil
 	}
@@ -180,7 +180,7 @@ func items(n *yaml.Node) []*yaml.Node {
 	return []*yaml.Node{n}
 }
 
-func (d *documents) text(n *yaml.Node) string {
+func (d *yamlDocuments) interpolatedText(n *yaml.Node) string {
 	if n == nil {
 		return ""
 	}
@@ -188,18 +188,18 @@ func (d *documents) text(n *yaml.Node) string {
 	return cmp.Or(d.interpolated[n.Value], n.Value)
 }
 
-// child returns an entry of a mapping, or the item of a list that the step names.
-func (d *documents) child(n *yaml.Node, step string) (key, value *yaml.Node) {
+// child returns the entry of a YAML mapping, or the item of a YAML list, that step identifies.
+func (d *yamlDocuments) child(n *yaml.Node, step string) (key, value *yaml.Node) {
 	n = cmp.Or(n.Alias, n)
 	if n.Kind == yaml.SequenceNode {
-		return d.item(n, step)
+		return d.findListItem(n, step)
 	}
 	for pair := range slices.Chunk(n.Content, 2) {
 		switch pair[0].Value {
 		case step:
 			return pair[0], cmp.Or(pair[1].Alias, pair[1])
 		case "<<":
-			for _, merged := range items(pair[1]) {
+			for _, merged := range yamlItems(pair[1]) {
 				if key == nil {
 					key, value = d.child(merged, step)
 				}
@@ -209,10 +209,10 @@ func (d *documents) child(n *yaml.Node, step string) (key, value *yaml.Node) {
 	return key, value
 }
 
-func (d *documents) item(list *yaml.Node, step string) (key, value *yaml.Node) {
+func (d *yamlDocuments) findListItem(list *yaml.Node, step string) (key, value *yaml.Node) {
 	names := func(n *yaml.Node) bool {
-		fields := strings.FieldsFunc(d.text(n), func(r rune) bool { return r == ':' || r == '=' })
-		return d.text(n) == step || slices.ContainsFunc(fields, func(f string) bool { return path.Clean(f) == step || f == step+"/udp" || f == step+"/tcp" })
+		fields := strings.FieldsFunc(d.interpolatedText(n), func(r rune) bool { return r == ':' || r == '=' })
+		return d.interpolatedText(n) == step || slices.ContainsFunc(fields, func(f string) bool { return path.Clean(f) == step || f == step+"/udp" || f == step+"/tcp" })
 	}
 	for _, item := range list.Content {
 		item = cmp.Or(item.Alias, item)
@@ -226,7 +226,7 @@ func (d *documents) item(list *yaml.Node, step string) (key, value *yaml.Node) {
 	return nil, nil
 }
 
-func (d *documents) value(n *yaml.Node, steps ...string) *yaml.Node {
+func (d *yamlDocuments) value(n *yaml.Node, steps ...string) *yaml.Node {
 	for _, step := range steps {
 		if n != nil {
 			_, n = d.child(n, step)
@@ -235,75 +235,75 @@ func (d *documents) value(n *yaml.Node, steps ...string) *yaml.Node {
 	return n
 }
 
-// list returns the texts that all documents have at a place.
-func (d *documents) list(at ...string) (texts []string) {
+// valuesAt returns the values that all documents have at a key path.
+func (d *yamlDocuments) valuesAt(at ...string) (texts []string) {
 	for _, doc := range d.all {
-		for _, n := range items(d.value(doc.root, at...)) {
-			texts = append(texts, d.text(n))
+		for _, n := range yamlItems(d.value(doc.root, at...)) {
+			texts = append(texts, d.interpolatedText(n))
 		}
 	}
 	return texts
 }
 
-// find returns where a place, or as much of it as possible, was written.
-func (d *documents) find(at place) (best hit) {
-	for range maxExtends {
+// find returns the YAML node of a key path, or of its longest prefix that exists. It follows extends.
+func (d *yamlDocuments) find(at keyPath) (best pathMatch) {
+	for range maxExtendsDepth {
 		base := ""
 		for _, doc := range slices.Backward(d.all) {
-			if h := d.descend(doc, at); h.depth > best.depth || best.key == nil {
+			if h := d.matchPath(doc, at); h.depth > best.depth || best.key == nil {
 				best = h
 			}
 			if len(at) > 2 {
 				extends := d.value(doc.root, at[0], at[1], "extends")
-				base = cmp.Or(base, d.text(cmp.Or(d.value(extends, "service"), extends)))
+				base = cmp.Or(base, d.interpolatedText(cmp.Or(d.value(extends, "service"), extends)))
 			}
 		}
 		if base == "" || best.depth == len(at) {
 			break
 		}
-		at = place{at[0], base}.in(at[2:]...)
+		at = keyPath{at[0], base}.in(at[2:]...)
 	}
 	return best
 }
 
-func (d *documents) descend(doc document, at place) hit {
-	h := hit{doc.file, doc.root, doc.root, 0}
+func (d *yamlDocuments) matchPath(doc yamlDocument, at keyPath) pathMatch {
+	h := pathMatch{doc.file, doc.root, doc.root, 0}
 	for _, step := range at {
 		key, value := d.child(h.value, step)
 		if key == nil {
 			break
 		}
-		h = hit{doc.file, key, value, h.depth + 1}
+		h = pathMatch{doc.file, key, value, h.depth + 1}
 	}
 	return h
 }
 
-// written returns the value at exactly this place, or nil.
-func (d *documents) written(at place) *yaml.Node {
+// exactNode returns the YAML value at exactly this key path, or nil.
+func (d *yamlDocuments) exactNode(at keyPath) *yaml.Node {
 	if h := d.find(at); h.depth == len(at) {
 		return h.value
 	}
 	return nil
 }
 
-func (d *documents) position(at place) config.Range {
+func (d *yamlDocuments) position(at keyPath) config.Range {
 	h := d.find(at)
-	return rangeOf(h.file, h.key)
+	return sourceRange(h.file, h.key)
 }
 
-// search returns the position of the first value that matches.
-func (d *documents) search(matches func(string) bool) config.Range {
+// findValuePosition returns the position of the first value that matches.
+func (d *yamlDocuments) findValuePosition(matches func(string) bool) config.Range {
 	for _, doc := range d.all {
 		for queue := []*yaml.Node{doc.root}; len(queue) > 0; queue = append(queue[1:], queue[0].Content...) {
 			if n := queue[0]; n.Value != "" && matches(n.Value) {
-				return rangeOf(doc.file, n)
+				return sourceRange(doc.file, n)
 			}
 		}
 	}
 	return config.Range{}
 }
 
-func rangeOf(file string, n *yaml.Node) config.Range {
+func sourceRange(file string, n *yaml.Node) config.Range {
 	if n == nil {
 		return config.Range{}
 	}

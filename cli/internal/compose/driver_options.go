@@ -12,8 +12,8 @@ import (
 	"github.com/isonomia-mesh/isonomia/internal/text/shellword"
 )
 
-// hasNoOptions is also true for options that variables have left empty, with which templates make a file system optional.
-func hasNoOptions(given types.Options) bool {
+// hasNoDriverOptions reports whether driver_opts is effectively empty. Templates make a file system optional with variables that expand to nothing.
+func hasNoDriverOptions(given types.Options) bool {
 	for key, value := range given {
 		if value != "" && (key != "type" || value != "none") {
 			return false
@@ -22,14 +22,15 @@ func hasNoOptions(given types.Options) bool {
 	return true
 }
 
-// throughFileSystem handles a volume whose driver_opts mount a file system. Only a tmpfs can be had without the node's owner.
-func (t *translator) throughFileSystem(m mount, given types.Options) mount {
-	at := place{"volumes", m.Source, "driver_opts"}
+// convertFileSystemVolume handles a volume whose driver_opts mount a file system. Only tmpfs is supported; the node's administrator must mount any
+// other type.
+func (t *translator) convertFileSystemVolume(m mount, given types.Options) mount {
+	at := keyPath{"volumes", m.Source, "driver_opts"}
 	switch {
 	case given["type"] == "" || given["type"] == "none" || given["device"] == "":
 		t.fail(at, "Remove driver_opts to get an ordinary volume. To use a path of the node, write o: bind and device: PATH.", "the driver_opts of the volume %s name neither a path to bind nor a file system", m.Source)
 	case given["type"] != "tmpfs":
-		t.fail(at, mountHint(m, given), "the volume %s is a file system of the type %s, which Isonomia does not mount", m.Source, given["type"])
+		t.fail(at, mountOnNodesHint(m, given), "the volume %s is a file system of the type %s, which Isonomia does not mount", m.Source, given["type"])
 	case t.countMounts(m.Source) > 1:
 		t.fail(at, "Remove driver_opts to get an ordinary volume, which is on disk and keeps its files.", "the volume %s is a tmpfs, which cannot be shared between mounts", m.Source)
 	default:
@@ -39,7 +40,7 @@ func (t *translator) throughFileSystem(m mount, given types.Options) mount {
 	return m
 }
 
-// countMounts returns how many mounts of the project have a named volume.
+// countMounts returns how often a named volume is mounted in the project, including through volumes_from.
 func (t *translator) countMounts(volume string) (count int) {
 	for _, s := range t.services {
 		for _, v := range s.Volumes {
@@ -57,14 +58,14 @@ func (t *translator) countMounts(volume string) (count int) {
 	return count
 }
 
-// loginOption matches an option of CIFS that belongs into a file of credentials. A password writes a comma as two.
-var loginOption = pattern(`(?i)(^|,) *(user(name)?|pass(word)?2?|dom(ain)?)=([^,]|,,)*`)
+// cifsLoginOption matches a CIFS mount option that belongs in a credentials file. A comma in a password is written as two commas.
+var cifsLoginOption = lazyRegexp(`(?i)(^|,) *(user(name)?|pass(word)?2?|dom(ain)?)=([^,]|,,)*`)
 
-// mountHint says how to mount a volume's file system on the nodes, and what to write instead of the volume.
-func mountHint(m mount, given types.Options) string {
+// mountOnNodesHint says how to mount a volume's file system on the nodes, and what to write instead of the volume.
+func mountOnNodesHint(m mount, given types.Options) string {
 	kind, device, dir := given["type"], given["device"], "/mnt/"+modelName(m.Source)
 	var options []string
-	for _, option := range strings.Fields(strings.ReplaceAll(loginOption().ReplaceAllString(given["o"], ""), ",", " ")) {
+	for _, option := range strings.Fields(strings.ReplaceAll(cifsLoginOption().ReplaceAllString(given["o"], ""), ",", " ")) {
 		address, isAddress := strings.CutPrefix(option, "addr=")
 		if !isAddress || !strings.HasPrefix(device, ":") {
 			options = append(options, option)
@@ -76,7 +77,7 @@ func mountHint(m mount, given types.Options) string {
 		device = address + device
 	}
 	login := ""
-	if loginOption().MatchString(given["o"]) {
+	if cifsLoginOption().MatchString(given["o"]) {
 		file := "/root/" + modelName(m.Source) + ".credentials"
 		options = append(options, "credentials="+file)
 		login = " Write the lines username=NAME and password=PASSWORD into " + file + "."

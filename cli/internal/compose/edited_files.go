@@ -16,11 +16,11 @@ import (
 	"time"
 )
 
-// trackedByGit returns the files below a directory that git tracks, with slashes.
-func trackedByGit(ctx context.Context, dir string) ([]string, error) {
+// gitTrackedFiles returns the files below a directory that git tracks, with slashes.
+func gitTrackedFiles(ctx context.Context, dir string) ([]string, error) {
 	cmd := exec.CommandContext(ctx, "git", "-c", "core.fsmonitor=false", "ls-files", "-z", "--cached", "--recurse-submodules")
 	cmd.Dir = dir
-	cmd.Env = slices.DeleteFunc(cmd.Environ(), func(entry string) bool { // in a hook, these would make dir the top of the repository
+	cmd.Env = slices.DeleteFunc(cmd.Environ(), func(entry string) bool { // inside a git hook, these variables would make git treat dir as the repository's root
 		name, _, _ := strings.Cut(entry, "=")
 		return name == "GIT_DIR" || name == "GIT_WORK_TREE" || name == "GIT_INDEX_FILE"
 	})
@@ -32,8 +32,8 @@ func trackedByGit(ctx context.Context, dir string) ([]string, error) {
 	return slices.Compact(names), nil // a file with a merge conflict is listed three times
 }
 
-// withEntry calls use with a file or a link of a directory. It follows no link out of the directory.
-func withEntry(dir, name string, use func(info fs.FileInfo, link string, content io.Reader) error) error {
+// withFileOrSymlink calls use with the named file or symlink in dir. It never follows a symlink out of dir.
+func withFileOrSymlink(dir, name string, use func(info fs.FileInfo, link string, content io.Reader) error) error {
 	root, err := os.OpenRoot(dir)
 	if err != nil {
 		return err
@@ -61,8 +61,8 @@ func withEntry(dir, name string, use func(info fs.FileInfo, link string, content
 	return use(info, "", f)
 }
 
-func digestOf(dir, name string) (digest string, info fs.FileInfo, err error) {
-	err = withEntry(dir, name, func(found fs.FileInfo, link string, content io.Reader) error {
+func fileDigest(dir, name string) (digest string, info fs.FileInfo, err error) {
+	err = withFileOrSymlink(dir, name, func(found fs.FileInfo, link string, content io.Reader) error {
 		sum := sha256.New()
 		if _, err := io.Copy(sum, io.MultiReader(strings.NewReader(link+"\x00"), content)); err != nil {
 			return err
@@ -73,12 +73,12 @@ func digestOf(dir, name string) (digest string, info fs.FileInfo, err error) {
 	return digest, info, err
 }
 
-// PackEdits writes edits of one Service and Target as a tar archive for that directory.
+// PackEdits writes edited files as a tar archive to be unpacked at their Target. All edits must have the same Service and Target.
 func PackEdits(w io.Writer, edits []Edit) error {
 	out := tar.NewWriter(w)
 	for _, e := range edits {
-		err := withEntry(e.dir, e.name, func(info fs.FileInfo, link string, content io.Reader) error {
-			h := &tar.Header{Typeflag: tar.TypeReg, Name: e.below, Size: info.Size(), Mode: int64(info.Mode().Perm()), ModTime: info.ModTime().Truncate(time.Second)}
+		err := withFileOrSymlink(e.dir, e.name, func(info fs.FileInfo, link string, content io.Reader) error {
+			h := &tar.Header{Typeflag: tar.TypeReg, Name: e.pathInTarget, Size: info.Size(), Mode: int64(info.Mode().Perm()), ModTime: info.ModTime().Truncate(time.Second)}
 			if link != "" {
 				h.Typeflag, h.Linkname, h.Size = tar.TypeSymlink, link, 0
 			}

@@ -22,78 +22,78 @@ import (
 	"github.com/isonomia-mesh/isonomia/node/api"
 )
 
-// A writable directory of the project is a volume, which is filled only once. This file finds the later edits of its files.
+// A writable directory of the project becomes a volume, which only the first deploy fills. This file detects later local edits of its files.
 
-// maxTrackedFiles keeps trackedFiles far below the limit of a stored project.
+// maxTrackedFiles keeps the encoded trackedFiles far below the size limit of a stored project.
 const maxTrackedFiles = 5000
 
-// trackedFiles records which content of each file that git tracks was last brought to its volume. An edit that nobody has copied
-// leaves the record as it is, and so is found again. It is a stored format.
+// trackedFiles records, for each file that git tracks, a hash of the content that was last copied to its volume. An edit that was not copied leaves
+// the record unchanged, so the next deploy finds it again. This is a stored format.
 type trackedFiles struct {
-	// Revision grows with each change. A rollback brings an older record back, but not the files that it describes.
+	// Revision increases with each change. It identifies the newest record after a rollback, which restores an older record but not the files.
 	Revision int `json:"revision"`
-	// Volumes has, by the service of a volume, the hash of each file's content by the hash of its name.
+	// Volumes maps a volume's service name, and then the hash of a file's name, to the hash of the file's content.
 	Volumes map[string]map[string]string `json:"volumes"`
 }
 
-// directory is a writable directory of the project.
-type directory struct {
+// writableDir is a directory of the project that a service mounts for writing.
+type writableDir struct {
 	path, shown string
 	mounts      []directoryMount
 	omissions   func() (Omissions, error)
 }
 
-// directoryMount is where a service sees a directory, or a part of it.
+// directoryMount describes one service's mount of a writable project directory, or of one of its subdirectories.
 type directoryMount struct {
-	service    string
-	subpath    string // "." for all of the directory
-	target     string
-	covered    []string // the targets of the service's other mounts
-	isWritable bool
+	service      string
+	subpath      string // "." if the whole directory is mounted
+	target       string
+	otherTargets []string // the targets of the service's other mounts, which may hide parts of this mount
+	isWritable   bool
 }
 
-// Edit is a file of a writable directory that differs from what its volume was given.
+// Edit is a file in a writable project directory that has changed locally since it was last copied to its volume.
 type Edit struct {
-	Shown string // its path, as in the Compose file
-	// Service can write the file, and mounts its directory at Target. IsMounted says that the deployed service does so too.
+	Shown string // the file's path, written as in the Compose file
+	// Service mounts the file's directory for writing, at Target. IsMounted is true if the deployed service already has that mount.
 	Service, Target string
 	IsMounted       bool
 	// Users are the services that see the file.
 	Users []string
 
-	volume, dir string
-	name        string // below dir
-	below       string // below Target
-	digest      string
+	volume, dir  string
+	name         string // the file's path relative to dir
+	pathInTarget string // the file's path relative to Target
+	digest       string
 }
 
-func (t *translator) findDirectories() {
-	t.directories = map[string]*directory{}
+func (t *translator) findWritableDirs() {
+	t.directories = map[string]*writableDir{}
 	for _, dir := range t.writable {
 		if s := t.stores[t.pathVolumeName(dir)]; s != nil && s.path == dir {
-			t.directories[s.name] = &directory{path: dir, shown: t.relative(dir), mounts: t.mountsOfDirectory(dir),
-				omissions: func() (Omissions, error) { return t.omissions(dir) }}
+			t.directories[s.name] = &writableDir{path: dir, shown: t.displayPath(dir), mounts: t.mountsOfDirectory(dir),
+				omissions: func() (Omissions, error) { return t.findOmittedFiles(dir) }}
 		}
 	}
 }
 
 func (t *translator) mountsOfDirectory(dir string) (all []directoryMount) {
 	for _, s := range t.services {
-		if s.isJob || s.isServer() { // cp has no program to enter
+		if s.isJob || s.isReplicatedPostgres() { // these services have no running container for cp to copy into
 			continue
 		}
 		for _, m := range t.mountsOf(s) {
-			subpath, inside := below(dir, m.Source)
+			subpath, inside := relativeInside(dir, m.Source)
 			if m.Type != types.VolumeTypeBind || !inside || t.isFile(m.Source) {
 				continue
 			}
-			found := directoryMount{service: s.name, subpath: subpath, target: path.Clean(m.Target), isWritable: !m.ReadOnly, covered: t.imageVolumes(s)}
+			found := directoryMount{service: s.name, subpath: subpath, target: path.Clean(m.Target), isWritable: !m.ReadOnly, otherTargets: t.unmountedImageVolumes(s)}
 			for _, other := range t.mountsOf(s) {
-				found.covered = append(found.covered, other.Target)
+				found.otherTargets = append(found.otherTargets, other.Target)
 			}
 			for _, tmpfs := range s.Tmpfs {
 				target, _, _ := strings.Cut(tmpfs, ":")
-				found.covered = append(found.covered, target)
+				found.otherTargets = append(found.otherTargets, target)
 			}
 			all = append(all, found)
 		}
@@ -101,43 +101,43 @@ func (t *translator) mountsOfDirectory(dir string) (all []directoryMount) {
 	return all
 }
 
-// shows returns the path below the mount's target at which the service sees a file of the directory.
-func (m directoryMount) shows(name string) (rel string, ok bool) {
-	rel, ok = below(filepath.FromSlash(m.subpath), filepath.FromSlash(name))
+// pathInMount returns a file's path relative to the mount's target. ok is false if the service cannot see the file there.
+func (m directoryMount) pathInMount(name string) (rel string, ok bool) {
+	rel, ok = relativeInside(filepath.FromSlash(m.subpath), filepath.FromSlash(name))
 	isCovered := func(other string) bool {
 		other = path.Clean(other)
 		return len(other) > len(m.target) && strings.HasPrefix(path.Join(m.target, rel)+"/", other+"/")
 	}
-	return rel, ok && !slices.ContainsFunc(m.covered, isCovered)
+	return rel, ok && !slices.ContainsFunc(m.otherTargets, isCovered)
 }
 
-// HasDirectories reports whether FindEdits has anything to look at.
+// HasDirectories reports whether the project has local writable directories for FindEdits to check.
 func (m *Model) HasDirectories() bool { return len(m.directories) > 0 && !m.project.fromCluster }
 
-// FindEdits compares the writable directories with the record of the last deployment, and updates the record that Stored returns.
-// keepsData says whether a volume keeps its data, as opposed to being filled now. undone is the project of a later deployment
-// that was rolled back, if any. hints have commands for the directories whose edits are not known, because git does not say.
+// FindEdits compares the writable directories with the last deployment's record of their files, and updates the record that Stored returns. keepsData
+// reports whether a volume keeps its data, rather than being filled by this deploy. undone is the project of a later deployment that was rolled back,
+// or nil. hints suggests cp commands for directories whose files git cannot list.
 func (m *Model) FindEdits(ctx context.Context, keepsData func(volume string) bool, undone *api.Project) (edits []Edit, hints []string) {
-	last := m.project.deployed.newestRecord(undone)
+	last := m.project.deployed.newestTrackedFiles(undone)
 	m.tracked = &trackedFiles{Revision: last.Revision, Volumes: map[string]map[string]string{}}
 	maps.Copy(m.tracked.Volumes, last.Volumes)
 	room := maxTrackedFiles
 	for _, volume := range state.SortedKeys(m.directories) {
 		d := m.directories[volume]
-		if !m.deploysUserOf(d) {
+		if !m.deploysServiceUsingDir(d) {
 			continue
 		}
 		if !keepsData(volume) {
 			delete(m.tracked.Volumes, volume)
 		}
-		names, err := trackedByGit(ctx, d.path)
+		names, err := gitTrackedFiles(ctx, d.path)
 		if err == nil && len(names) > room {
 			err = fmt.Errorf("git tracks more than %d files of the mounted directories", maxTrackedFiles)
 		}
 		switch {
 		case err == nil:
 			room -= len(names)
-			edits = append(edits, m.compare(volume, names, keepsData(volume))...)
+			edits = append(edits, m.findEditsInVolume(volume, names, keepsData(volume))...)
 		case keepsData(volume):
 			hints = append(hints, m.copyHint(volume, err)...)
 		}
@@ -148,54 +148,55 @@ func (m *Model) FindEdits(ctx context.Context, keepsData func(volume string) boo
 	return edits, hints
 }
 
-func (d *deployment) newestRecord(undone *api.Project) trackedFiles {
+func (d *lastDeployment) newestTrackedFiles(undone *api.Project) trackedFiles {
 	current := *cmp.Or(d.Tracked, &trackedFiles{})
-	var other inputs
+	var other storedInputs
 	if undone != nil && json.Unmarshal(undone.Inputs, &other) == nil && other.Tracked != nil && other.Tracked.Revision > current.Revision {
 		return *other.Tracked
 	}
 	return current
 }
 
-func (m *Model) deploysUserOf(d *directory) bool {
-	return slices.ContainsFunc(d.mounts, func(mount directoryMount) bool { return m.deploys(mount.service) })
+func (m *Model) deploysServiceUsingDir(d *writableDir) bool {
+	return slices.ContainsFunc(d.mounts, func(mount directoryMount) bool { return m.deploysService(mount.service) })
 }
 
-// deploys reports whether the model takes a service from the files.
-func (m *Model) deploys(service string) bool {
+// deploysService reports whether this deploy takes the service from the Compose files: it is in the model, and is selected.
+func (m *Model) deploysService(service string) bool {
 	return m.Config.Service(service) != nil && (len(m.Selected) == 0 || slices.Contains(m.Selected, service))
 }
 
 func nameHash(name string) string { return fmt.Sprintf("%.5x", sha256.Sum256([]byte(name))) }
 
-// compare returns the edits of one directory, and records its other files. A directory of an earlier release has no record, so
-// the times of its files decide.
-func (m *Model) compare(volume string, names []string, keepsData bool) (edits []Edit) {
+// findEditsInVolume returns the edited files of one directory, and records the hashes of its other files. Earlier releases stored no hashes, so for
+// their volumes it uses modification times.
+func (m *Model) findEditsInVolume(volume string, names []string, keepsData bool) (edits []Edit) {
 	d := m.directories[volume]
 	last, hasRecord := m.tracked.Volumes[volume]
 	record := map[string]string{}
 	m.tracked.Volumes[volume] = record
-	isOmitted := d.omits()
+	isOmitted := d.omissionFilter()
 	for _, name := range names {
 		key := nameHash(name)
-		digest, info, err := digestOf(d.path, name)
+		digest, info, err := fileDigest(d.path, name)
 		isEdited := err == nil && keepsData && digest != last[key] && (hasRecord || info.ModTime().After(m.project.deployed.At))
 		if isEdited && !isOmitted(name) {
-			if edit, ok := m.editOf(volume, name); ok {
+			if edit, ok := m.newEdit(volume, name); ok {
 				edit.digest = digest
 				edits = append(edits, edit)
 			}
 			digest = ""
 		}
-		if digest = cmp.Or(digest, last[key]); digest != "" { // a file that is missing here stays in the volume
+		if digest = cmp.Or(digest, last[key]); digest != "" { // a file that is missing locally stays in the volume, so keep its hash
 			record[key] = digest
 		}
 	}
 	return edits
 }
 
-// omits returns whether a file stays on this machine, as at the first deployment. It walks the directory at its first use.
-func (d *directory) omits() func(name string) bool {
+// omissionFilter returns a function that reports whether a file is excluded from uploads, by the rules of the first deployment. That function walks
+// the directory on its first call.
+func (d *writableDir) omissionFilter() func(name string) bool {
 	omissions := sync.OnceValues(d.omissions)
 	return func(name string) bool {
 		o, err := omissions()
@@ -208,29 +209,29 @@ func (d *directory) omits() func(name string) bool {
 	}
 }
 
-// editOf finds the services of a file. ok is false if none can write it.
-func (m *Model) editOf(volume, name string) (edit Edit, ok bool) {
+// newEdit returns the Edit for a file, with the services that mount it. ok is false if no service can write the file.
+func (m *Model) newEdit(volume, name string) (edit Edit, ok bool) {
 	d, deployed := m.directories[volume], &m.project.deployed
 	edit = Edit{Shown: strings.TrimSuffix(d.shown, "/") + "/" + name, volume: volume, dir: d.path, name: name}
 	for _, mount := range d.mounts {
-		rel, shows := mount.shows(name)
+		rel, shows := mount.pathInMount(name)
 		if !shows || m.Config.Service(mount.service) == nil {
 			continue
 		}
 		edit.Users = append(edit.Users, mount.service)
-		if !mount.isWritable || edit.IsMounted || !m.deploys(mount.service) {
+		if !mount.isWritable || edit.IsMounted || !m.deploysService(mount.service) {
 			continue
 		}
 		isSame := func(b state.Bind) bool {
 			return b.Shared == volume && b.At == mount.target && cmp.Or(b.Subpath, ".") == mount.subpath && !b.ReadOnly
 		}
-		edit.Service, edit.Target, edit.below = mount.service, mount.target, rel
+		edit.Service, edit.Target, edit.pathInTarget = mount.service, mount.target, rel
 		edit.IsMounted = !deployed.Down && !slices.Contains(deployed.Undeployed, mount.service) && slices.ContainsFunc(deployed.bindsOf(mount.service), isSame)
 	}
 	return edit, edit.Service != ""
 }
 
-// Settle records that edits need not be offered again.
+// Settle records edits as handled, so that the next deploy does not offer to copy them again.
 func (m *Model) Settle(edits []Edit) {
 	for _, e := range edits {
 		m.tracked.Volumes[e.volume][nameHash(e.name)] = e.digest
@@ -240,22 +241,22 @@ func (m *Model) Settle(edits []Edit) {
 	}
 }
 
-// copyHint returns commands for the files that are newer than the last deployment; nothing if there are none.
+// copyHint returns a hint with cp commands for the files modified since the last deployment, or nil if there are none.
 func (m *Model) copyHint(volume string, why error) []string {
-	const mostEntries, mostCommands = 10_000, 5 // the directory may have all the data of a service
+	const mostEntries, mostCommands = 10_000, 5 // limits are needed, because the directory may contain all of a service's data
 	d, entries := m.directories[volume], 0
-	isOmitted := d.omits()
+	isOmitted := d.omissionFilter()
 	var commands []string
-	_ = fs.WalkDir(os.DirFS(d.path), ".", func(name string, entry fs.DirEntry, err error) error { // what cannot be read cannot be copied
+	_ = fs.WalkDir(os.DirFS(d.path), ".", func(name string, entry fs.DirEntry, err error) error { // ignore errors: an unreadable file cannot be copied anyway
 		if entries++; entries > mostEntries || len(commands) > mostCommands {
 			return fs.SkipAll
 		}
-		if isNew := err == nil && m.isNewFile(entry); !isNew || isOmitted(name) {
+		if isNew := err == nil && m.isModifiedSinceDeploy(entry); !isNew || isOmitted(name) {
 			return nil
 		}
-		if e, ok := m.editOf(volume, name); ok {
+		if e, ok := m.newEdit(volume, name); ok {
 			commands = append(commands, fmt.Sprintf("\n  isonomia cp --system %s %s %s", m.Config.System,
-				shellword.Quote(m.project.inCommand(filepath.Join(d.path, name))), shellword.Quote(e.Service+":"+path.Join(e.Target, e.below))))
+				shellword.Quote(m.project.pathForCommand(filepath.Join(d.path, name))), shellword.Quote(e.Service+":"+path.Join(e.Target, e.pathInTarget))))
 		}
 		return nil
 	})
@@ -269,14 +270,14 @@ func (m *Model) copyHint(volume string, why error) []string {
 		d.shown, why, strings.Join(commands, ""))}
 }
 
-func (m *Model) isNewFile(entry fs.DirEntry) bool {
+func (m *Model) isModifiedSinceDeploy(entry fs.DirEntry) bool {
 	info, err := entry.Info()
 	return err == nil && info.Mode().IsRegular() && info.ModTime().After(m.project.deployed.At)
 }
 
-// inCommand returns the path of a file for a command that is typed in the present directory.
-func (p *Project) inCommand(file string) string {
-	if rel, inside := below(p.Dir, file); inside && absolute(".") == p.Dir {
+// pathForCommand returns a file's path for a suggested command: relative if the project is the current directory, and otherwise absolute.
+func (p *Project) pathForCommand(file string) string {
+	if rel, inside := relativeInside(p.Dir, file); inside && absPath(".") == p.Dir {
 		return "./" + rel
 	}
 	return file

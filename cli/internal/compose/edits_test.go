@@ -75,9 +75,7 @@ func TestEditsAreOfferedUntilTheyAreCopied(t *testing.T) {
 
 	var archive bytes.Buffer
 	volume := t.TempDir()
-	if err := PackEdits(&archive, edits); err != nil {
-		t.Fatal(err)
-	}
+	testkit.Check(t, PackEdits(&archive, edits))
 	err := filecopy.Unpack(&archive, filecopy.At(volume), filecopy.Contents, func(string) {})
 	if text, _ := os.ReadFile(filepath.Join(volume, "sub/b.yml")); err != nil || string(text) != "2" || !edits[1].IsMounted || edits[1].Service+edits[1].Target != "web/etc/app" {
 		t.Fatalf("%v, %q, %+v", err, text, edits[1])
@@ -101,9 +99,7 @@ func TestEditsWithoutARecordOrWithoutGit(t *testing.T) {
 	if c.offers("", nil); len(c.hints) > 0 {
 		t.Error(c.hints)
 	}
-	if err := os.Chtimes(filepath.Join(c.p.Dir, "conf/a.yml"), time.Time{}, c.last.At.Add(time.Minute)); err != nil {
-		t.Fatal(err)
-	}
+	testkit.Check(t, os.Chtimes(filepath.Join(c.p.Dir, "conf/a.yml"), time.Time{}, c.last.At.Add(time.Minute)))
 	if c.offers("", nil); len(c.hints) != 1 || !strings.HasSuffix(c.hints[0], "conf/a.yml web:/etc/app/a.yml") {
 		t.Error(c.hints)
 	}

@@ -11,37 +11,37 @@ import (
 
 const noDockerHint = "No Docker runs these services, so a program cannot list or manage containers. To replace a reverse proxy, use ingress in x-isonomia. To replace a dashboard, use isonomia ui."
 
-// engineSocket matches the paths of the sockets of container engines, and of Docker's pipes on Windows.
-var engineSocket = pattern(`(?i)(^|/)(docker|dockerd|dockershim|cri-dockerd|podman|containerd|crio|balena|balena-engine)(\.raw)?\.sock(\.raw)?$|/pipe/docker\w+$`)
+// engineSocketPattern matches the paths of the sockets of container engines, and of Docker's pipes on Windows.
+var engineSocketPattern = lazyRegexp(`(?i)(^|/)(docker|dockerd|dockershim|cri-dockerd|podman|containerd|crio|balena|balena-engine)(\.raw)?\.sock(\.raw)?$|/pipe/docker\w+$`)
 
-// socketName returns the last name of a path if that is the socket of a container engine, and otherwise "".
-func socketName(file string) string {
-	if file = path.Clean(strings.ReplaceAll(file, `\`, "/")); engineSocket().MatchString(file) {
+// engineSocketName returns the base name of a path that is a container engine's socket, and "" for any other path.
+func engineSocketName(file string) string {
+	if file = path.Clean(strings.ReplaceAll(file, `\`, "/")); engineSocketPattern().MatchString(file) {
 		return path.Base(file)
 	}
 	return ""
 }
 
-// leavesOutEngineSocket warns of a mount of Docker's socket, and reports whether m is one. Most programs with such a mount only
-// display containers, and work without it.
-func (t *translator) leavesOutEngineSocket(s *service, m mount) bool {
-	name := socketName(m.Source)
-	wasRefused := slices.Contains([]string{"docker.sock", "podman.sock", "containerd.sock"}, name) && !t.inProject(m)
+// skipEngineSocket reports whether m mounts a container engine's socket, and if so warns that the mount is omitted. Most programs use the socket only
+// to display containers, and work without it.
+func (t *translator) skipEngineSocket(s *service, m mount) bool {
+	name := engineSocketName(m.Source)
+	wasRefused := slices.Contains([]string{"docker.sock", "podman.sock", "containerd.sock"}, name) && !t.isProjectMount(m)
 	if name == "" {
-		name = socketName(m.Target) // the source may be a variable with any path
+		name = engineSocketName(m.Target) // check the target too, because the source may come from a variable and have any name
 	}
 	if name == "" || m.Type != types.VolumeTypeBind && m.Type != types.VolumeTypeNamedPipe {
 		return false
 	}
-	if !wasRefused && t.project.deployed.mountsAt(s.name, m.Target) { // an earlier release took it for an ordinary path
+	if !wasRefused && t.project.deployed.hasMountAt(s.name, m.Target) { // an earlier release deployed this mount as an ordinary path, so keep it
 		return false
 	}
 	t.warn(m.at, noDockerHint, "%s is not mounted into %s, so whatever the service does with that socket will not work", name, s.Name)
 	return true
 }
 
-// mountsAt reports whether a deployed service has a volume, files or a path of the node at a target.
-func (d *deployment) mountsAt(service, target string) bool {
+// hasMountAt reports whether a deployed service mounts a volume, package or host path at target.
+func (d *lastDeployment) hasMountAt(service, target string) bool {
 	_, block, _ := strings.Cut(d.Model, "\nservice \""+service+"\" {\n")
 	block, _, _ = strings.Cut(block, "\n}\n")
 	return regexp.MustCompile(`(?m)^ *(mounts?|path) .*[":]` + regexp.QuoteMeta(target) + `(:ro)?"`).MatchString(block)

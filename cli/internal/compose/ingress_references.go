@@ -10,57 +10,58 @@ import (
 	"github.com/isonomia-mesh/isonomia/internal/text/textfile"
 )
 
-// servicePort is a port inside the container of a service, which has its name in the model.
+// servicePort identifies a container port of a service, by the service's name in the model.
 type servicePort struct {
 	service string
 	port    int
 }
 
-// resolveEntry rewrites what names files or services of the project in the terms of the model.
-func (t *translator) resolveEntry(e *entry) {
+// resolveIngressReferences converts an ingress entry's references to project files and services into the form that the model uses.
+func (t *translator) resolveIngressReferences(e *ingressEntry) {
 	e.values = maps.Clone(e.values)
 	if dir, ok := e.values["files"].(string); ok {
-		e.values["files"] = t.servedPackage(e.at.in("files"), filepath.Clean(joined(t.project.Dir, dir)))
+		e.values["files"] = t.addStaticFilesPackage(e.at.in("files"), filepath.Clean(resolvePath(t.project.Dir, dir)))
 	}
 	if file, ok := e.values["upstream_ca"].(string); ok && !strings.Contains(file, "-----BEGIN") {
-		path := joined(t.project.Dir, file)
+		path := resolvePath(t.project.Dir, file)
 		text, err := t.readSmallFile(e.at.in("upstream_ca"), path, func(path string) ([]byte, error) { return textfile.ReadFile(path, textfile.MaxSetting) })
 		if err != nil {
 			t.fail(e.at.in("upstream_ca"), "Set upstream_ca to a file that contains certificates in PEM format.", "%v", err)
 		}
-		e.values["upstream_ca"] = t.remember(path, text)
+		e.values["upstream_ca"] = t.recordFileContent(path, text)
 	}
 	if address, ok := e.values["forward_auth"].(string); ok {
-		t.resolveAuth(e, address)
+		t.resolveForwardAuth(e, address)
 	}
 }
 
-// servedPackage returns the name of the package with a directory's files.
-func (t *translator) servedPackage(at place, dir string) string {
-	shown := t.relative(dir)
-	if t.kindOf(dir) != directoryPath {
+// addStaticFilesPackage adds a package for a directory that the ingress serves, and returns the package's name.
+func (t *translator) addStaticFilesPackage(at keyPath, dir string) string {
+	shown := t.displayPath(dir)
+	if t.recordPathKind(dir) != directoryPath {
 		t.fail(at, "Name a directory of the project, as in files: ./public. To publish files from a volume or an image, run a service that serves them.", "%s is not a directory", shown)
 		return ""
 	}
-	if _, hasProject := below(dir, t.project.Dir); hasProject {
+	if _, hasProject := relativeInside(dir, t.project.Dir); hasProject {
 		t.fail(at, "Move the website's files into a subdirectory, and name that directory in files.", "serving %s would publish the whole project", shown)
 	}
 	for _, volume := range t.writable {
-		if _, inside := below(volume, dir); inside {
+		if _, inside := relativeInside(volume, dir); inside {
 			t.warn(at, "To publish files that services write, run a service that serves this directory.", "the ingress serves a deployed copy of the files, so clients do not see what services write to %s", shown)
 			break
 		}
 	}
-	return t.addStore(shown, &store{at: at, name: t.storeName(filesPackage, dir), path: dir}).name
+	return t.addStorageService(shown, &storageService{at: at, name: t.storageServiceName(filesPackagePrefix, dir), path: dir}).name
 }
 
-// resolveAuth also takes http://SERVICE:PORT/PATH, as Traefik's labels have it. It leaves what names no service to the parser.
-func (t *translator) resolveAuth(e *entry, address string) {
+// resolveForwardAuth converts a forward_auth address to the model's form. It also accepts http://SERVICE:PORT/PATH, as in Traefik's labels. An
+// address that names no service is left for the model's parser to check.
+func (t *translator) resolveForwardAuth(e *ingressEntry, address string) {
 	authority, path, _ := strings.Cut(strings.TrimPrefix(address, "http://"), "/")
 	name, digits, hasPort := strings.Cut(authority, ":")
 	s := t.byName[name]
 	if s == nil {
-		if _, err := strconv.Atoi(digits); err == nil { // the service of another project
+		if _, err := strconv.Atoi(digits); err == nil { // assume a service of another project
 			e.values["forward_auth"] = "http://" + authority + "/" + path
 		}
 		return
@@ -76,11 +77,11 @@ func (t *translator) resolveAuth(e *entry, address string) {
 	e.auth, e.values["forward_auth"] = servicePort{s.name, port}, fmt.Sprintf("%s:%s/%s", s.name, portName(port), path)
 }
 
-// ingressPorts returns the ports of a service that any ingress needs, each with the first place that says so.
-func (t *translator) ingressPorts(s *service) map[int]place {
-	ports := map[int]place{}
+// ingressPorts returns the service's ports that ingress entries use, each with the key path of the first such entry.
+func (t *translator) ingressPorts(s *service) map[int]keyPath {
+	ports := map[int]keyPath{}
 	for _, owner := range t.services {
-		for _, e := range owner.entries {
+		for _, e := range owner.ingressEntries {
 			for _, needed := range []servicePort{{e.service, e.port}, e.auth} {
 				if needed.service == s.name && needed.port != 0 && ports[needed.port] == nil {
 					ports[needed.port] = e.at

@@ -17,45 +17,45 @@ import (
 	"github.com/isonomia-mesh/isonomia/node/api"
 )
 
-// inputs is everything that a translation has read beside the YAML files. The cluster stores it as api.Project.Inputs, so that a
-// later translation can do without the files that are missing on its machine. It is a stored format: only add fields.
-// A checkout first gets only the fields that api.Project.Outline keeps; see needDeployedValues for the others.
+// storedInputs records everything that a translation read besides the YAML files. The cluster stores it as api.Project.Inputs, so that a later
+// translation works even if files are missing locally. This is a stored format: only add fields. With a checkout, the CLI first fetches only the
+// fields that api.Project.Outline keeps; fetchDeployedValues gets the rest.
 //
 // Paths are relative to the project's directory, with slashes.
-type inputs struct {
+type storedInputs struct {
 	Name     string   `json:"name"`
-	Dir      string   `json:"dir"`  // absolute, on the machine that had the checkout
-	Home     string   `json:"home"` // what ~ stood for there
+	Dir      string   `json:"dir"`  // the project's absolute directory on the machine that deployed it
+	Home     string   `json:"home"` // the home directory on that machine, to which ~ was expanded
 	Profiles []string `json:"profiles,omitempty"`
 
 	// Shell and EnvFiles have only the variables that the project uses.
 	Shell    storedValues    `json:"shell,omitempty"`
 	EnvFiles []storedEnvFile `json:"env_files,omitempty"`
-	// Hidden names variables that do not look like passwords, and yet have the value of one.
+	// Hidden names the variables that must not be displayed, because their value is a password or part of one although their name is harmless.
 	Hidden []string `json:"hidden,omitempty"`
 
 	Paths     map[string]storedPath `json:"paths,omitempty"`
 	Builds    map[string]string     `json:"builds,omitempty"` // the tags of built images, by the service's name in the model
 	Passwords []storedPassword      `json:"passwords,omitempty"`
-	// Unapplied names the containers whose changes in the files were left out, because the deployment named other services.
+	// Unapplied names the services whose changes in the Compose files were not deployed, because the command selected other services.
 	Unapplied []string `json:"unapplied,omitempty"`
-	// Warnings has the warningID of each warning about the files that the deploying person has seen.
+	// Warnings holds the warningID of each warning about the Compose files that the user has already seen.
 	Warnings []string `json:"warnings,omitempty"`
 	// Tracked has hashes of the files that were copied into the volumes of the project's directories.
 	Tracked *trackedFiles `json:"tracked,omitempty"`
 
-	usedSecrets map[string]bool // by the model, while it is stored
+	usedSecrets map[string]bool // the secrets that the model refers to; only used while these inputs are being built
 }
 
-// storedValue is a text in which each password is its index in inputs.Passwords, between two NUL characters.
+// storedValue is a string in which each password is replaced by its index in storedInputs.Passwords, between two NUL characters.
 type storedValue string
 
 type storedValues map[string]storedValue
 
-var storedToken = pattern("\x00(\\d{1,9})\x00")
+var storedPasswordPattern = lazyRegexp("\x00(\\d{1,9})\x00")
 
-// storedPassword refers to the secret that has the password, so that its present value counts. Only a password that is no
-// secret of its own, such as a build argument, has a Value.
+// storedPassword names the secret that holds a password, so that later deploys use the secret's current value. Value is set only for a password that
+// has no secret, such as a build argument.
 type storedPassword struct {
 	Scope  string `json:"scope,omitempty"`
 	Name   string `json:"name"`
@@ -63,13 +63,13 @@ type storedPassword struct {
 	Value  []byte `json:"value,omitempty"`
 }
 
-// envFileUse says who reads an env file.
+// envFileUse says whether an env file belongs to the project, an included project or a service.
 type envFileUse string
 
 const (
-	forProject envFileUse = "project" // .env or --env-file
-	forInclude envFileUse = "include" // that of an included project
-	forService envFileUse = "service" // env_file
+	envFileForProject envFileUse = "project" // .env or --env-file
+	envFileForInclude envFileUse = "include" // the env file of an included project
+	envFileForService envFileUse = "service" // a service's env_file key
 )
 
 type storedEnvFile struct {
@@ -87,65 +87,65 @@ const (
 	directoryPath pathKind = "directory"
 )
 
-// storedPath is a file or a directory that the project names. Its content is a deployed package, unless it has Content.
+// storedPath records a file or directory that the project refers to. Its content is in Content, or else in a deployed package.
 type storedPath struct {
 	Kind    pathKind    `json:"kind"`
-	Content storedValue `json:"content,omitempty"` // of a file that became a secret or a part of the model
+	Content storedValue `json:"content,omitempty"` // set only for a file that became a secret or part of the model
 }
 
-// readEnv is an env file with the variables that it has set, and tokens for their passwords.
-type readEnv struct {
-	path    string // absolute
+// loadedEnvFile is an env file that has been read, with its variables. Passwords in the values are replaced by tokens.
+type loadedEnvFile struct {
+	path    string // an absolute path
 	use     envFileUse
 	service string
 	values  types.Mapping
 }
 
-// stored returns the path by which inputs know a file of this machine.
-func (p *Project) stored(path string) string {
-	rel, _ := below(p.Dir, absolute(path))
+// storedPathKey converts a local path to the form that storedInputs uses: relative to the project, with slashes.
+func (p *Project) storedPathKey(path string) string {
+	rel, _ := relativeInside(p.Dir, absPath(path))
 	return cmp.Or(rel, filepath.ToSlash(path))
 }
 
-// Stored returns the project as the cluster keeps it.
+// Stored returns the project in the form in which the cluster stores it: its YAML files and all other inputs.
 func (m *Model) Stored() *api.Project {
 	p := m.project
 	out := &api.Project{Files: map[string]string{}}
 	name := func(file string) string {
 		switch {
-		case file == impliedFile:
-			return fileNames[0]
+		case file == impliedFileName:
+			return composeFileNames[0]
 		case p.fromCluster:
 			return file
 		}
-		return p.stored(file)
+		return p.storedPathKey(file)
 	}
 	for file, text := range p.Source.Files {
 		out.Files[name(file)] = string(text)
 	}
-	for _, file := range p.main {
+	for _, file := range p.mainFiles {
 		out.Main = append(out.Main, name(file))
 	}
-	out.Inputs, _ = json.Marshal(m.inputs()) // plain data always encodes
+	out.Inputs, _ = json.Marshal(m.collectInputs()) // marshalling these plain structs cannot fail
 	return out
 }
 
-func (m *Model) inputs() *inputs {
+func (m *Model) collectInputs() *storedInputs {
 	p := m.project
-	in := &inputs{Name: p.spec.Name, Dir: filepath.ToSlash(p.Dir), Profiles: p.profiles, Builds: m.builtTags, Unapplied: m.unapplied, Paths: map[string]storedPath{}}
-	home, _ := os.UserHomeDir() // without one, the loader has expanded no ~ either
+	in := &storedInputs{Name: p.spec.Name, Dir: filepath.ToSlash(p.Dir), Profiles: p.profiles, Builds: m.builtTags, Unapplied: m.unapplied, Paths: map[string]storedPath{}}
+	home, _ := os.UserHomeDir() // if there is no home directory, the Compose loader has not expanded ~ either
 	if in.Home = filepath.ToSlash(home); p.fromCluster {
 		in.Dir, in.Home = p.deployed.Dir, p.deployed.Home
 	}
-	in.usedSecrets = secretsIn(string(m.Source.Files[ModelFile]))
+	in.usedSecrets = referencedSecrets(string(m.Source.Files[ModelFile]))
 	used := p.usedVariables()
 	in.Shell = m.storeValues(in, p.shell, used)
-	for _, file := range slices.Concat(p.readEnvs, p.includedEnvs()) {
+	for _, file := range slices.Concat(p.loadedEnvFiles, p.readIncludedEnvs()) {
 		only := used
-		if file.use == forService {
+		if file.use == envFileForService {
 			only = nil
 		}
-		in.EnvFiles = append(in.EnvFiles, storedEnvFile{Path: p.stored(file.path), Use: file.use, Service: file.service, Values: m.storeValues(in, file.values, only)})
+		in.EnvFiles = append(in.EnvFiles, storedEnvFile{Path: p.storedPathKey(file.path), Use: file.use, Service: file.service, Values: m.storeValues(in, file.values, only)})
 	}
 	for _, path := range state.SortedKeys(m.paths) {
 		in.Paths[path] = storedPath{Kind: m.paths[path].kind, Content: m.storeValue(in, m.paths[path].content)}
@@ -154,7 +154,7 @@ func (m *Model) inputs() *inputs {
 		in.Tracked = nil
 	}
 	in.Warnings = slices.Compact(slices.Sorted(slices.Values(m.warnings)))
-	if p.fromCluster { // some warnings need the checkout
+	if p.fromCluster { // keep the old list, because some warnings can only be computed from a checkout
 		in.Warnings = p.deployed.Warnings
 	}
 	slices.Sort(in.Hidden)
@@ -162,7 +162,7 @@ func (m *Model) inputs() *inputs {
 	return in
 }
 
-// usedVariables returns the variables that were interpolated, and those that the loader takes by their names.
+// usedVariables returns the variables that were substituted in the files, and the variables that the Compose loader reads by name.
 func (p *Project) usedVariables() map[string]bool {
 	used := maps.Clone(p.variables.used)
 	for _, name := range []string{consts.ComposeProjectName, consts.ComposeProfiles, consts.ComposeFilePath, consts.ComposePathSeparator} {
@@ -170,7 +170,7 @@ func (p *Project) usedVariables() map[string]bool {
 	}
 	for _, s := range p.spec.Services {
 		if s.Build != nil {
-			maps.Copy(used, p.passedOn(s.Build.Args))
+			maps.Copy(used, p.inheritedVariables(s.Build.Args))
 		}
 	}
 	for _, s := range p.spec.Secrets {
@@ -182,8 +182,8 @@ func (p *Project) usedVariables() map[string]bool {
 	return used
 }
 
-// passedOn returns the entries that may have been written without a value, because they have that of the project's variable.
-func (p *Project) passedOn(entries types.MappingWithEquals) map[string]bool {
+// inheritedVariables returns the names of entries that may have been written without a value, to inherit the project's variable of that name.
+func (p *Project) inheritedVariables(entries types.MappingWithEquals) map[string]bool {
 	names := map[string]bool{}
 	for name, value := range entries {
 		if own, isSet := p.spec.Environment[name]; value != nil && (!isSet || own == *value) {
@@ -193,18 +193,18 @@ func (p *Project) passedOn(entries types.MappingWithEquals) map[string]bool {
 	return names
 }
 
-// storeValues stores all values if only is nil.
-func (m *Model) storeValues(in *inputs, values types.Mapping, only map[string]bool) storedValues {
+// storeValues converts the variables named in only, or all variables if only is nil, to their stored form.
+func (m *Model) storeValues(in *storedInputs, values types.Mapping, only map[string]bool) storedValues {
 	out := storedValues{}
 	for _, name := range state.SortedKeys(values) {
 		if only != nil && !only[name] {
 			continue
 		}
 		out[name] = m.storeValue(in, values[name])
-		const shortest = 4 // a shorter text occurs in passwords by chance
+		const shortest = 4 // a shorter value could be part of a password by chance
 		value := values[name]
 		isPart := func(pw password) bool {
-			return pw.value == value || len(value) >= shortest && pw.scope != "" && pw.scope != fileScope && strings.Contains(pw.value, value)
+			return pw.value == value || len(value) >= shortest && pw.scope != "" && pw.scope != fileSecretPrefix && strings.Contains(pw.value, value)
 		}
 		if value != "" && slices.ContainsFunc(m.project.variables.passwords, isPart) {
 			in.Hidden = append(in.Hidden, name)
@@ -213,10 +213,10 @@ func (m *Model) storeValues(in *inputs, values types.Mapping, only map[string]bo
 	return out
 }
 
-func (m *Model) storeValue(in *inputs, text string) storedValue {
+func (m *Model) storeValue(in *storedInputs, text string) storedValue {
 	v := m.project.variables
 	return storedValue(v.token.ReplaceAllStringFunc(text, func(token string) string {
-		pw := v.lookUp(token)
+		pw := v.passwordForToken(token)
 		stored := storedPassword{Scope: pw.scope, Name: pw.name, Value: []byte(pw.value)}
 		if secret := m.secretNames[pw]; secret != "" && in.usedSecrets[secret] {
 			stored.Secret, stored.Value = secret, nil
@@ -229,7 +229,7 @@ func (m *Model) storeValue(in *inputs, text string) storedValue {
 // DescribeVariables returns a line NAME=VALUE for each variable of a stored project, below a line that says where it came from.
 // Passwords appear only as the names of their secrets.
 func DescribeVariables(project *api.Project) string {
-	var in inputs
+	var in storedInputs
 	if json.Unmarshal(project.Inputs, &in) != nil {
 		return ""
 	}
@@ -239,7 +239,7 @@ func DescribeVariables(project *api.Project) string {
 			fmt.Fprintf(&b, "from %s:\n", origin)
 		}
 		for _, name := range state.SortedKeys(values) {
-			fmt.Fprintf(&b, "  %s=%s\n", name, in.describe(name, values[name]))
+			fmt.Fprintf(&b, "  %s=%s\n", name, in.describeValue(name, values[name]))
 		}
 	}
 	describe("the shell", in.Shell)
@@ -249,7 +249,7 @@ func DescribeVariables(project *api.Project) string {
 	return b.String()
 }
 
-func (in *inputs) describe(name string, value storedValue) string {
+func (in *storedInputs) describeValue(name string, value storedValue) string {
 	const hidden = "(a password)"
 	if slices.Contains(in.Hidden, name) {
 		return hidden

@@ -24,7 +24,7 @@ func schemaKeys(node any, parent string, definitions map[string]any, found map[s
 		case "$ref":
 			schemaKeys(definitions[path.Base(fmt.Sprint(value))], parent, definitions, found)
 		case "oneOf", "anyOf", "allOf", "items":
-			for _, inner := range listOf(value) {
+			for _, inner := range asList(value) {
 				schemaKeys(inner, parent, definitions, found)
 			}
 		case "additionalProperties":
@@ -35,7 +35,7 @@ func schemaKeys(node any, parent string, definitions map[string]any, found map[s
 			}
 		case "properties":
 			for key, inner := range entries {
-				if found[parent+key] = true; ruleFor()[parent+key].verdict == works {
+				if found[parent+key] = true; rulesByKey()[parent+key].verdict == keyWorks {
 					schemaKeys(inner, parent+key+".", definitions, found)
 				}
 			}
@@ -46,19 +46,17 @@ func schemaKeys(node any, parent string, definitions map[string]any, found map[s
 func TestEveryKeyHasARule(t *testing.T) {
 	t.Parallel()
 	var root map[string]any
-	if err := json.Unmarshal([]byte(schema.Schema), &root); err != nil {
-		t.Fatal(err)
-	}
+	testkit.Check(t, json.Unmarshal([]byte(schema.Schema), &root))
 	definitions, _ := root["$defs"].(map[string]any)
 	found := map[string]bool{}
 	schemaKeys(root, "", definitions, found)
 	for key := range found {
-		if _, ok := ruleFor()[key]; !ok {
+		if _, ok := rulesByKey()[key]; !ok {
 			t.Errorf("%s has no rule", key)
 		}
 	}
-	for key, r := range ruleFor() {
-		if !found[key] || r.verdict != works && r.note == "" {
+	for key, r := range rulesByKey() {
+		if !found[key] || r.verdict != keyWorks && r.note == "" {
 			t.Errorf("%s is not in the schema, or has no way out", key)
 		}
 	}
@@ -68,13 +66,13 @@ func TestKeysAreDocumented(t *testing.T) {
 	t.Parallel()
 	var want strings.Builder
 	want.WriteString("| in | keys | | note |\n|---|---|---|---|\n")
-	for _, r := range rules {
-		in, note := map[string]string{"": "the file", inService: "a service"}[r.parent], r.note
+	for _, r := range keyRules {
+		in, note := map[string]string{"": "the file", serviceKeyPrefix: "a service"}[r.parent], r.note
 		if in == "" {
-			in = "`" + strings.TrimRight(strings.Replace(r.parent, inService, "SERVICE.", 1), ".*") + "`"
+			in = "`" + strings.TrimRight(strings.Replace(r.parent, serviceKeyPrefix, "SERVICE.", 1), ".*") + "`"
 		}
-		if r.except != "" && r.except != "false" {
-			note += " Accepted: `" + strings.ReplaceAll(r.except, " ", "`, `") + "`."
+		if r.harmlessValues != "" && r.harmlessValues != "false" {
+			note += " Accepted: `" + strings.ReplaceAll(r.harmlessValues, " ", "`, `") + "`."
 		}
 		fmt.Fprintf(&want, "| %s | `%s` | %s | %s |\n", in, strings.ReplaceAll(r.keys, " ", "` `"), r.verdict, note)
 	}

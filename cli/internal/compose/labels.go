@@ -2,14 +2,14 @@ package compose
 
 import "github.com/isonomia-mesh/isonomia/internal/text/label"
 
-// labels returns what the Compose file calls each volume and mount, by its name in the model.
-func (t *translator) labels() map[string]string {
+// composeLabels maps the model's name of each volume and mount to a display name based on the Compose file.
+func (t *translator) composeLabels() map[string]string {
 	labels := map[string]string{}
 	for name, s := range t.stores {
 		if s.path == "" {
-			labels[name] = label.Volume(s.at[len(s.at)-1]) // its key under volumes
+			labels[name] = label.Volume(s.at[len(s.at)-1]) // the volume's key in the top-level volumes section
 		} else {
-			labels[name] = label.Mount(t.relative(s.path))
+			labels[name] = label.Mount(t.displayPath(s.path))
 		}
 	}
 	return labels

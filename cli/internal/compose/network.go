@@ -16,51 +16,51 @@ import (
 	"github.com/isonomia-mesh/isonomia/model/state"
 )
 
-const maxPorts = 256 // published by one service
+const maxPublishedPorts = 256 // the most ports that one service may publish
 
-// networks writes who reaches a service, and by which names.
-func (t *translator) networks(s *service) {
-	t.networkMode(s)
+// writeNetworks writes a service's networks and aliases, which decide who can reach it and by which names.
+func (t *translator) writeNetworks(s *service) {
+	t.resolveNetworkMode(s)
 	networks := state.SortedKeys(s.Networks)
 	if !slices.Equal(networks, []string{"default"}) {
-		t.optional(s.at.in("networks"), "networks", networks)
+		t.setIfNonZero(s.at.in("networks"), "networks", networks)
 	}
-	t.optional(s.at.in("networks"), "shared_networks", t.sharedNetworks(s))
-	t.optional(s.at.in("networks"), "internal", t.isInternal(s))
+	t.setIfNonZero(s.at.in("networks"), "shared_networks", t.sharedNetworks(s))
+	t.setIfNonZero(s.at.in("networks"), "internal", t.isInternal(s))
 	if !s.isJob {
-		t.optional(s.at, "aliases", t.aliases(s))
+		t.setIfNonZero(s.at, "aliases", t.hostAliases(s))
 	}
 }
 
-// sharedNetworks returns the networks of a service whose names are not made of the project's, so that others can name them.
+// sharedNetworks returns the service's networks that other projects can join: external ones, and those with an explicit name.
 func (t *translator) sharedNetworks(s *service) (names []string) {
 	for _, key := range state.SortedKeys(s.Networks) {
 		n := t.project.spec.Networks[key]
 		isOwn := !bool(n.External) && n.Name == t.project.spec.Name+"_"+key
-		if n.Name != "" && !isOwn && t.takesEffect(place{"networks", key}, "the network %s has only this project's services", key) {
+		if n.Name != "" && !isOwn && t.allowsNewerSetting(keyPath{"networks", key}, "the network %s has only this project's services", key) {
 			names = append(names, n.Name)
 		}
 	}
 	return names
 }
 
-// isInternal reports whether none of a service's networks leads outside.
+// isInternal reports whether all of a service's networks are internal, so that it cannot connect to the outside.
 func (t *translator) isInternal(s *service) bool {
 	keys := state.SortedKeys(s.Networks)
 	leadsOut := func(key string) bool { return !t.project.spec.Networks[key].Internal }
-	return len(keys) > 0 && !slices.ContainsFunc(keys, leadsOut) && t.takesEffect(place{"networks", keys[0], "internal"}, "internal has no effect")
+	return len(keys) > 0 && !slices.ContainsFunc(keys, leadsOut) && t.allowsNewerSetting(keyPath{"networks", keys[0], "internal"}, "internal has no effect")
 }
 
-var hostName = pattern(`^([a-z0-9]([\w-]{0,61}[a-z0-9])?(\.\b|$))+$`)
+var hostNamePattern = lazyRegexp(`^([a-z0-9]([\w-]{0,61}[a-z0-9])?(\.\b|$))+$`)
 
-func (t *translator) aliases(s *service) (aliases []string) {
-	add := func(at place, name string) { // without a place, nobody asked for it
+func (t *translator) hostAliases(s *service) (aliases []string) {
+	add := func(at keyPath, name string) { // at is nil for an implicit name, which gets no warnings
 		lower := strings.ToLower(name)
 		_, parent, _ := strings.Cut(lower, ".")
-		switch owner := t.hosts[lower]; {
+		switch owner := t.nameOwners[lower]; {
 		case name == "" || owner == s.Name || lower == s.name:
-		case owner == "" && t.byName[parent] == nil && hostName().MatchString(lower) && lower != "localhost" && !strings.HasSuffix(parent, "."+state.Domain):
-			t.hosts[lower], aliases = s.Name, append(aliases, name)
+		case owner == "" && t.byName[parent] == nil && hostNamePattern().MatchString(lower) && lower != "localhost" && !strings.HasSuffix(parent, "."+state.Domain):
+			t.nameOwners[lower], aliases = s.Name, append(aliases, name)
 		case at == nil:
 		case owner != "":
 			t.warn(at, "A host name resolves to the same service in all networks, so two services cannot share a name or alias.", "the host name %s resolves to the service %s, not to %s", name, owner, s.Name)
@@ -89,60 +89,60 @@ func (t *translator) aliases(s *service) (aliases []string) {
 	return aliases
 }
 
-// port is a port block.
-type port struct {
-	at         place
-	number     int // on the node; 0: any
+// portBlock holds the attributes of one port block in the model.
+type portBlock struct {
+	at         keyPath
+	number     int // the port number on the node; 0 means any free port
 	public     bool
-	endpoints  []string // as in publish
-	hasAddress bool     // they have addresses that the first translation refused
+	endpoints  []string // the value of the model's publish attribute
+	hasAddress bool     // the endpoints have host addresses that Project.FirstTranslation's release did not accept
 }
 
 func portName(target int) string { return label.Port(target) }
 
-// ports declares the ports that are published or have an ingress. All others work by name, and are closed.
-func (t *translator) ports(s *service) {
+// writePorts declares the ports that are published or used by an ingress. Other ports are reachable only inside the system, by service name.
+func (t *translator) writePorts(s *service) {
 	if s.hostNetwork {
-		t.hostPorts(s)
+		t.writeHostNetworkPorts(s)
 		return
 	}
-	ports := map[int]port{}
+	ports := map[int]portBlock{}
 	for _, p := range s.Ports {
-		if t.publish(s, p, ports); len(ports) > maxPorts {
-			t.fail(s.at.in("ports"), "Publish a smaller range of ports.", "%s publishes more than %d ports", s.Name, maxPorts)
+		if t.addPublishedPort(s, p, ports); len(ports) > maxPublishedPorts {
+			t.fail(s.at.in("ports"), "Publish a smaller range of ports.", "%s publishes more than %d ports", s.Name, maxPublishedPorts)
 			return
 		}
 	}
 	if s.NetworkMode == "host" {
-		for _, n := range numbers(slices.Concat(s.Expose, s.image.Ports)) {
-			ports[n] = port{at: s.at.in("network_mode"), number: n, public: true, endpoints: []string{"tcp", "udp"}}
+		for _, n := range portNumbers(slices.Concat(s.Expose, s.image.Ports)) {
+			ports[n] = portBlock{at: s.at.in("network_mode"), number: n, public: true, endpoints: []string{"tcp", "udp"}}
 		}
 	}
-	if exposed := numbers(s.Expose); s.isServer() && len(ports) == 0 && len(exposed) > 0 { // it has only a declared port
-		ports[exposed[0]] = port{at: s.at.in("expose")}
+	if exposed := portNumbers(s.Expose); s.isReplicatedPostgres() && len(ports) == 0 && len(exposed) > 0 { // a replicated database is reachable only at a declared port
+		ports[exposed[0]] = portBlock{at: s.at.in("expose")}
 	}
 	for target, at := range t.ingressPorts(s) {
 		if _, published := ports[target]; !published {
-			ports[target] = port{at: at}
+			ports[target] = portBlock{at: at}
 		}
 	}
 	for _, target := range slices.Sorted(maps.Keys(ports)) {
 		p := ports[target]
-		t.block(p.at, "port", portName(target), func() {
-			t.optional(p.at, "assign", p.number)
+		t.writeBlock(p.at, "port", portName(target), func() {
+			t.setIfNonZero(p.at, "assign", p.number)
 			t.set(p.at, "to", target)
 			t.set(p.at, "expose", map[bool]string{true: config.ExposePublic, false: config.ExposeCluster}[p.public])
-			if len(p.endpoints) > 0 && (p.hasAddress || t.takesEffect(place{"services"}, "published ports are open for TCP at all addresses, and for UDP at the node's host")) {
+			if len(p.endpoints) > 0 && (p.hasAddress || t.allowsNewerSetting(keyPath{"services"}, "published ports are open for TCP at all addresses, and for UDP at the node's host")) {
 				t.set(p.at, "publish", p.endpoints)
 			}
 		})
 	}
 }
 
-func (t *translator) publish(s *service, given types.ServicePortConfig, ports map[int]port) {
+func (t *translator) addPublishedPort(s *service, given types.ServicePortConfig, ports map[int]portBlock) {
 	target := int(given.Target)
-	p := port{at: s.at.in("ports", strconv.Itoa(target))}
-	first, _, _ := strings.Cut(cmp.Or(given.Published, "0"), "-") // of a range for one port, any number will do
+	p := portBlock{at: s.at.in("ports", strconv.Itoa(target))}
+	first, _, _ := strings.Cut(cmp.Or(given.Published, "0"), "-") // if one container port is published on a range, use the range's first port
 	var err error
 	if p.number, err = strconv.Atoi(first); err != nil {
 		t.fail(p.at, "Set published to a port number or a range of ports.", "%q cannot be published", given.Published)
@@ -152,7 +152,7 @@ func (t *translator) publish(s *service, given types.ServicePortConfig, ports ma
 		t.fail(p.at, "Use the protocol tcp or udp.", "a port cannot have the protocol %q", given.Protocol)
 	}
 	address := strings.Trim(given.HostIP, "[]")
-	host, _ := netip.ParseAddr(address) // the model's parser checks it
+	host, _ := netip.ParseAddr(address) // the model's parser reports an invalid address
 	other, twice := ports[target]
 	if twice && other.number != p.number {
 		t.fail(p.at, "Publish both entries for this container port on the same port number of the node.", "port %d of %s is published in two ways, with different port numbers on the node", target, s.Name)
@@ -166,17 +166,17 @@ func (t *translator) publish(s *service, given types.ServicePortConfig, ports ma
 	ports[target] = p
 }
 
-// declaredPorts returns the ports inside a container that ports and expose name.
+// declaredPorts returns the container ports that a service lists under ports and expose.
 func declaredPorts(s *types.ServiceConfig) []int {
 	targets := slices.Clone(s.Expose)
 	for _, p := range s.Ports {
 		targets = append(targets, fmt.Sprint(p.Target))
 	}
-	return numbers(targets)
+	return portNumbers(targets)
 }
 
-// numbers returns the distinct ports of a list such as "80", "53/udp".
-func numbers(ports []string) (out []int) {
+// portNumbers returns the distinct port numbers in a list such as "80", "53/udp".
+func portNumbers(ports []string) (out []int) {
 	for _, text := range ports {
 		digits, _, _ := strings.Cut(text, "/")
 		if n, err := strconv.Atoi(digits); err == nil && !slices.Contains(out, n) {

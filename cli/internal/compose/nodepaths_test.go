@@ -7,6 +7,7 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/isonomia-mesh/isonomia/internal/testkit"
 	"github.com/isonomia-mesh/isonomia/model/config"
 	"github.com/isonomia-mesh/isonomia/model/modeltest"
 	"github.com/isonomia-mesh/isonomia/model/plan"
@@ -20,9 +21,7 @@ func pinned(node string) string { return "    x-isonomia: {placement: {nodes: " 
 func (c site) run(yaml string) plan.Plan {
 	c.t.Helper()
 	p, err := c.deploy("default", yaml)
-	if err != nil {
-		c.t.Fatal(err)
-	}
+	testkit.Check(c.t, err)
 	c.Settle()
 	return p
 }

@@ -10,7 +10,7 @@ import (
 	"github.com/isonomia-mesh/isonomia/internal/ignore"
 )
 
-// privateFiles returns the files from which the project takes passwords.
+// privateFiles returns the project's env files and secret files, which may contain passwords.
 func (t *translator) privateFiles() []string {
 	files := slices.Clone(t.project.envFiles)
 	for _, s := range t.project.spec.Secrets {
@@ -24,16 +24,16 @@ func (t *translator) privateFiles() []string {
 	return files
 }
 
-// Omissions are what stays on this machine of a directory.
+// Omissions describes the files of a directory that are not uploaded to the cluster.
 type Omissions struct {
-	Private []string // those that its ignore file neither names nor asks for
+	Private []string // files that may contain passwords, and that the ignore file does not mention
 	Skips   func(rel string, isDir bool) bool
 }
 
-func (t *translator) omissions(dir string) (Omissions, error) {
+func (t *translator) findOmittedFiles(dir string) (Omissions, error) {
 	lines := []string{"/.git", ".env", ".env.*", "!.env.example", "!.env.sample", "!.env.dist"}
 	for _, file := range t.privateFiles() {
-		if rel, inside := below(dir, file); inside {
+		if rel, inside := relativeInside(dir, file); inside {
 			lines = append(lines, "/"+strings.NewReplacer("[", `\[`, "*", `\*`, "?", `\?`).Replace(rel))
 		}
 	}
@@ -45,26 +45,26 @@ func (t *translator) omissions(dir string) (Omissions, error) {
 	return Omissions{private, func(rel string, isDir bool) bool { return slices.Contains(private, rel) || rules.Skips(rel, isDir) }}, err
 }
 
-// Warning tells of the private files of a directory.
+// Warning returns a message and a hint that say which private files of dir are not uploaded.
 func (o Omissions) Warning(dir string) (text, hint string) {
 	return fmt.Sprintf("%s is sent without %s", dir, strings.Join(o.Private, ", ")),
 		fmt.Sprintf("To send one of these files anyway, write !NAME into %s/%s. To keep leaving a file out without this warning, write NAME there.", dir, ignore.File)
 }
 
-// omitPrivate keeps a package's private files on this machine.
-func (t *translator) omitPrivate(s *store) {
-	o, err := t.omissions(s.path)
+// omitPrivateFiles excludes files that may contain passwords from a package, and warns about them.
+func (t *translator) omitPrivateFiles(s *storageService) {
+	o, err := t.findOmittedFiles(s.path)
 	if err != nil {
 		t.fail(s.at, "", "%v", err)
 	}
 	if t.skips[filepath.Clean(s.path)] = o.Skips; len(o.Private) > 0 {
-		t.omitted = append(t.omitted, fmt.Sprintf("list %q in %q", o.Private, t.relative(s.path)+"/"+ignore.File))
-		text, hint := o.Warning(t.relative(s.path))
+		t.manualSteps = append(t.manualSteps, fmt.Sprintf("list %q in %q", o.Private, t.displayPath(s.path)+"/"+ignore.File))
+		text, hint := o.Warning(t.displayPath(s.path))
 		t.warn(s.at, hint, "%s", text)
 	}
 }
 
-// Skips reports whether an entry stays out of the package whose absolute path is dir.
+// Skips reports whether the file or directory rel is excluded from the package whose absolute path is dir.
 func (m *Model) Skips(dir, rel string, isDir bool) bool {
 	return m.skips[dir] != nil && m.skips[dir](rel, isDir)
 }

@@ -1,4 +1,4 @@
-// Package compose translates a Compose project into a model. It runs on the deploying machine: a cluster knows only HCL.
+// Package compose translates a Docker Compose project into an HCL model. It runs in the CLI, because a cluster understands only HCL.
 package compose
 
 import (
@@ -23,85 +23,87 @@ import (
 	"github.com/isonomia-mesh/isonomia/node/api"
 )
 
-// The usual names, in Docker's order of preference.
+// The default names of Compose files and override files, in Docker's order of preference.
 var (
-	fileNames     = []string{"compose.yaml", "compose.yml", "docker-compose.yml", "docker-compose.yaml"}
-	overrideNames = []string{"compose.override.yml", "compose.override.yaml", "docker-compose.override.yml", "docker-compose.override.yaml"}
+	composeFileNames  = []string{"compose.yaml", "compose.yml", "docker-compose.yml", "docker-compose.yaml"}
+	overrideFileNames = []string{"compose.override.yml", "compose.override.yaml", "docker-compose.override.yml", "docker-compose.override.yaml"}
 )
 
-// Options say what to load.
+// Options select the Compose files, env files and profiles that Load reads.
 type Options struct {
-	Dir      string   // where to look if there are no Files
-	Files    []string // later ones override earlier ones
-	EnvFiles []string // instead of .env
+	Dir      string   // the directory to search for a Compose file, if Files is empty
+	Files    []string // Compose files; later files override earlier ones
+	EnvFiles []string // env files to read instead of .env
 	Profiles []string
-	Environ  []string // as from os.Environ
-	Implied  string   // the text to take for the Compose file, if Dir has none
-	// Services are those that a command names. As in Docker, that enables their profiles.
+	Environ  []string // the shell's variables, in the format of os.Environ
+	Implied  string   // generated Compose text to use if Dir has no Compose file
+	// Services are the services named on the command line. As in Docker, naming a service enables its profiles.
 	Services []string
-	// Deployed is the project's last deployment, if there is one and a cluster was asked.
+	// Deployed is the project's last deployment. It is nil if there is none, or if no cluster was asked.
 	Deployed *Deployed
-	// NamesSystem says that the name of the project chooses the system, because the command has named none.
+	// NamesSystem is true if the command line names no system, so that the project's name selects the system.
 	NamesSystem bool
 }
 
-// Project is a Compose project that was read.
+// Project is a loaded Compose project, with the settings that control its translation.
 type Project struct {
-	implied string // the text of impliedFile
-	// FirstTranslation makes the model that release a471ed3 made, where that took the file.
+	impliedText string // a copy of Options.Implied
+	// FirstTranslation reproduces the model that release a471ed3 generated, for the files which that release accepted.
 	FirstTranslation bool
-	// StartIfUnready says that the cluster supports that attribute, which a plain depends_on becomes.
+	// StartIfUnready is true if the cluster supports start_if_unready, to which a depends_on without a health condition is translated.
 	StartIfUnready bool
-	// Imports makes directories with data Model.Data, and no packages.
+	// Imports lists non-empty data directories in Model.Data for importing, instead of turning them into packages.
 	Imports bool
-	// SecondCopy gives all data second_copy, unless the file says otherwise.
+	// SecondCopy enables second_copy (an hourly snapshot on another node) for all data, unless the Compose file disables it.
 	SecondCopy bool
-	// IgnoresTraefik leaves Traefik's labels without effect, unless the file says otherwise.
+	// IgnoresTraefik disables the translation of Traefik's labels, unless the Compose file enables it.
 	IgnoresTraefik bool
-	// MayBeDeployed says that the cluster is too old to tell of the project's last deployment.
+	// MayBeDeployed is true if the cluster's release is too old to report whether and how the project was last deployed.
 	MayBeDeployed bool
-	// WritableFiles says that the cluster can give containers their own copies of files, and can create missing host paths.
+	// WritableFiles is true if the cluster can give containers writable copies of mounted files, and can create missing host paths.
 	WritableFiles bool
-	// KeepsImages makes missing the default pull_policy, as in Docker. KeepsBuilds keeps deployed images instead of building them.
+	// KeepsImages makes pull_policy default to "missing", as in Docker. KeepsBuilds reuses deployed images instead of building them again.
 	KeepsImages, KeepsBuilds bool
-	// Nodes says what the nodes allow containers. It is empty until all nodes support devices, privileges and shared networks.
+	// Nodes lists the rights that each node grants to containers. It is empty until all nodes support devices, privileges and shared networks.
 	Nodes []api.ContainerRights
-	// Retranslates gives the services that are deployed unchanged what those nodes allow.
+	// Retranslates applies the optional settings that Nodes allow even to services that are deployed and unchanged.
 	Retranslates bool
 	// Selection says which services the model takes from the files. The others stay as they are deployed.
 	Selection Selection
 
-	report
-	Dir    string       // absolute
+	unsetWarnings []string // the summaries of the warnings about variables that are not set
+
+	diagnosticReport
+	Dir    string       // the project's absolute directory
 	Source state.Source // the YAML files, for Diagnostics.Text
 
 	spec      *types.Project
-	variables *variables
-	envFiles  []string // all that were read
-	givenName string   // by the environment
+	variables *variableTracker
+	envFiles  []string // the paths of all env files that were read
+	givenName string   // the project name from COMPOSE_PROJECT_NAME
 
-	main             []string // the files that are merged
-	profiles         []string // that the command has enabled
-	shell            types.Mapping
-	readEnvs         []readEnv
-	namedEnvFiles    []string                // by the command
-	includedEnvFiles []string                // absolute; they need not exist
-	keptIncludeEnvs  map[string][]*yaml.Node // by YAML file: where it names a missing env file whose values are deployed
-	withoutReplicas  []string                // the services with a scale of 0
+	mainFiles          []string // the top-level Compose files, which are merged in order
+	profiles           []string // the profiles enabled on the command line
+	shell              types.Mapping
+	loadedEnvFiles     []loadedEnvFile
+	namedEnvFiles      []string                // the env files named on the command line
+	includedEnvFiles   []string                // absolute paths, which need not exist
+	missingIncludeEnvs map[string][]*yaml.Node // for each YAML file, its references to missing env files whose deployed values are used
+	withoutReplicas    []string                // the services with a scale of 0
 
-	changed         map[string]bool // the services that get their optional settings: see access.go
-	skippedOptional bool            // a service lacks an optional setting that a node allows
+	changed         map[string]bool // the new or changed services, which get their optional settings (see access.go)
+	skippedOptional bool            // an optional setting that a node allows was left out of some service
 
-	deployed    deployment
-	secrets     map[string]string // those of the cluster that were read, by name
-	fromCluster bool              // there is no checkout: see LoadStored
+	deployed    lastDeployment
+	secrets     map[string]string // a cache of the secrets read from the cluster, by name
+	fromCluster bool              // the project was loaded from the cluster by LoadStored, not from a local checkout
 	storedRoot  string            // the temporary directory of LoadStored
 }
 
 // FileIn returns the path of the Compose file in a directory, or "".
-func FileIn(dir string) string { return firstIn(dir, fileNames) }
+func FileIn(dir string) string { return firstExistingFile(dir, composeFileNames) }
 
-func firstIn(dir string, names []string) string {
+func firstExistingFile(dir string, names []string) string {
 	for _, name := range names {
 		if info, err := os.Stat(filepath.Join(dir, name)); err == nil && !info.IsDir() {
 			return filepath.Join(dir, name)
@@ -110,7 +112,7 @@ func firstIn(dir string, names []string) string {
 	return ""
 }
 
-// Load reads a project. Translate reports its mistakes.
+// Load reads a Compose project. Errors in the project are reported later, by Translate.
 func Load(ctx context.Context, opts Options) *Project {
 	p := newProject(opts.Deployed)
 	if len(opts.Files) > 0 {
@@ -121,61 +123,61 @@ func Load(ctx context.Context, opts Options) *Project {
 }
 
 func newProject(deployed *Deployed) *Project {
-	logrus.SetOutput(io.Discard) // the loader's warnings have no lines, and may quote a part of a password
-	p := &Project{report: report{docs: &documents{interpolated: map[string]string{}}}, Source: state.Source{Files: map[string][]byte{}}, variables: newVariables(),
-		secrets: map[string]string{}, keptIncludeEnvs: map[string][]*yaml.Node{}}
-	p.useDeployed(deployed)
+	logrus.SetOutput(io.Discard) // the Compose loader's warnings have no line numbers, and may quote part of a password
+	p := &Project{diagnosticReport: diagnosticReport{docs: &yamlDocuments{interpolated: map[string]string{}}}, Source: state.Source{Files: map[string][]byte{}}, variables: newVariableTracker(),
+		secrets: map[string]string{}, missingIncludeEnvs: map[string][]*yaml.Node{}}
+	p.setLastDeployment(deployed)
 	return p
 }
 
 func (p *Project) read(ctx context.Context, opts Options) {
 	defer func() {
-		if cause := recover(); cause != nil { // the loader asserts some types before it validates them
+		if cause := recover(); cause != nil { // the Compose loader panics on some values of the wrong type
 			p.fail(nil, "Look for a value of the wrong kind, such as a list in place of a mapping.", "the project cannot be read: %v", cause)
 		}
 	}()
-	p.Dir = absolute(opts.Dir)
-	if p.implied = opts.Implied; p.implied != "" {
-		opts.Files = []string{impliedFile}
+	p.Dir = absPath(opts.Dir)
+	if p.impliedText = opts.Implied; p.impliedText != "" {
+		opts.Files = []string{impliedFileName}
 	}
 	if opts.NamesSystem && SystemName(p.deployed.Name) != SystemName(filepath.Base(p.Dir)) {
-		p.deployed.Name = "" // the deployed name would lead to another system
+		p.deployed.Name = "" // reusing the deployed project name would select a different system
 	}
 	p.namedEnvFiles = opts.EnvFiles
-	if dotEnv := firstIn(opts.Dir, []string{".env"}); len(opts.EnvFiles) == 0 && dotEnv != "" && !p.fromCluster {
+	if dotEnv := firstExistingFile(opts.Dir, []string{".env"}); len(opts.EnvFiles) == 0 && dotEnv != "" && !p.fromCluster {
 		opts.EnvFiles = []string{dotEnv}
 	}
 	opts.EnvFiles = p.withMissingEnvFiles(opts.EnvFiles, len(p.namedEnvFiles) > 0)
 	details := types.ConfigDetails{WorkingDir: p.Dir, Environment: p.environment(opts, false)}
 	p.givenName = details.Environment[consts.ComposeProjectName]
-	p.main, p.profiles = p.files(opts, details.Environment), opts.Profiles
-	for _, file := range p.main {
+	p.mainFiles, p.profiles = p.composeFiles(opts, details.Environment), opts.Profiles
+	for _, file := range p.mainFiles {
 		text := p.readDocument(file, opts.Dir, details.Environment)
-		details.ConfigFiles = append(details.ConfigFiles, types.ConfigFile{Filename: absolute(file), Content: p.withoutKeptEnvFiles(file, text)})
+		details.ConfigFiles = append(details.ConfigFiles, types.ConfigFile{Filename: absPath(file), Content: p.replaceMissingEnvFiles(file, text)})
 	}
 	if p.diagnostics.HasErrors() {
 		return
 	}
 	p.warnOfMissingOverride()
-	p.variables.secret, p.variables.plain = p.docs.list(extensionKey, "secrets"), p.docs.list(extensionKey, "plain")
+	p.variables.secret, p.variables.plain = p.docs.valuesAt(extensionKey, "secrets"), p.docs.valuesAt(extensionKey, "plain")
 	details.Environment = p.environment(opts, true)
 	if err := p.load(ctx, details, opts.Profiles, opts.Services); err != nil {
-		p.loaderError(err)
+		p.reportLoaderError(err)
 	}
 }
 
-// System returns the name of the project's system. That may be known even if the project has mistakes or lacks values.
+// System returns the name of the system that the project deploys. The name is often known even if the project has errors or unset variables.
 func (p *Project) System() (name string, known bool) {
 	if p.spec != nil {
 		return modelName(p.spec.Name), true
 	}
-	name = cmp.Or(p.givenName, p.docs.text(p.docs.written(place{"name"})), filepath.Base(p.Dir))
+	name = cmp.Or(p.givenName, p.docs.interpolatedText(p.docs.exactNode(keyPath{"name"})), filepath.Base(p.Dir))
 	return SystemName(name), !strings.Contains(name, "$")
 }
 
-// files returns the files to merge. As in Docker, only a directory brings its override file along.
-func (p *Project) files(opts Options, env types.Mapping) (files []string) {
-	override := firstIn(opts.Dir, overrideNames)
+// composeFiles returns the Compose files to merge. As in Docker, the override file is added only if no file was named explicitly.
+func (p *Project) composeFiles(opts Options, env types.Mapping) (files []string) {
+	override := firstExistingFile(opts.Dir, overrideFileNames)
 	switch {
 	case len(opts.Files) > 0:
 		if len(opts.Files) == 1 && override != "" && filepath.Clean(opts.Files[0]) == FileIn(opts.Dir) {
@@ -184,7 +186,7 @@ func (p *Project) files(opts Options, env types.Mapping) (files []string) {
 		return opts.Files
 	case env[consts.ComposeFilePath] != "":
 		for file := range strings.SplitSeq(env[consts.ComposeFilePath], cmp.Or(env[consts.ComposePathSeparator], string(os.PathListSeparator))) {
-			files = append(files, joined(opts.Dir, file))
+			files = append(files, resolvePath(opts.Dir, file))
 		}
 		return files
 	case override != "":
@@ -198,9 +200,9 @@ func (p *Project) load(ctx context.Context, details types.ConfigDetails, profile
 		profiles = strings.Fields(strings.ReplaceAll(details.Environment[consts.ComposeProfiles], ",", " "))
 	}
 	for _, service := range services {
-		profiles = slices.Concat(profiles, p.docs.list("services", service, "profiles"))
+		profiles = slices.Concat(profiles, p.docs.valuesAt("services", service, "profiles"))
 	}
-	// Containers have host names that are made from the name, so a checkout in another directory keeps the deployed one.
+	// Container host names contain the project name, so a checkout in a differently named directory keeps the deployed project name.
 	name := details.Environment[consts.ComposeProjectName]
 	var used *loader.Options
 	merged, err := loader.LoadModelWithContext(ctx, details, func(o *loader.Options) {
@@ -211,16 +213,16 @@ func (p *Project) load(ctx context.Context, details types.ConfigDetails, profile
 	if err != nil {
 		return err
 	}
-	found := findKeys(merged, nil, "") // before ModelToProject changes the map
+	found := findUnsupportedKeys(merged, nil, "") // must run before ModelToProject modifies the map
 	if p.spec, err = loader.ModelToProject(merged, used, details); err != nil {
 		return err
 	}
-	if written := p.docs.text(p.docs.written(place{"name"})); name == "" && strings.ContainsFunc(written, func(r rune) bool { return r > unicode.MaxASCII }) {
-		p.warn(place{"name"}, "Write the project's name with only the letters a to z, digits and hyphens.", "non-ASCII letters are removed from project names, so the project is called %q", p.spec.Name)
+	if written := p.docs.interpolatedText(p.docs.exactNode(keyPath{"name"})); name == "" && strings.ContainsFunc(written, func(r rune) bool { return r > unicode.MaxASCII }) {
+		p.warn(keyPath{"name"}, "Write the project's name with only the letters a to z, digits and hyphens.", "non-ASCII letters are removed from project names, so the project is called %q", p.spec.Name)
 	}
 	for _, profile := range profiles {
 		if profile != "*" && !slices.Contains(p.spec.AllServices().GetProfiles(), profile) {
-			p.warn(place{"services"}, "Check the spelling of the profile.", "no service has the profile %q", profile)
+			p.warn(keyPath{"services"}, "Check the spelling of the profile.", "no service has the profile %q", profile)
 		}
 	}
 	for _, name := range state.SortedKeys(p.spec.Services) {
@@ -234,32 +236,32 @@ func (p *Project) load(ctx context.Context, details types.ConfigDetails, profile
 		p.spec.Services[name] = s
 	}
 	if len(p.spec.Services) == 0 {
-		p.fail(place{"services"}, "Add a service, or enable services with --profile. To stop all services, undeploy the system.", "the project has no service to run")
+		p.fail(keyPath{"services"}, "Add a service, or enable services with --profile. To stop all services, undeploy the system.", "the project has no service to run")
 	}
-	p.reportKeys(found)
+	p.reportUnsupportedKeys(found)
 	return nil
 }
 
-func absolute(path string) string {
-	abs, _ := filepath.Abs(path) // without a working directory, reading it fails too
+func absPath(path string) string {
+	abs, _ := filepath.Abs(path) // Abs fails only without a working directory, and then reading the file fails too
 	return cmp.Or(abs, path)
 }
 
-func joined(dir, path string) string {
+func resolvePath(dir, path string) string {
 	if filepath.IsAbs(path) {
 		return path
 	}
 	return filepath.Join(dir, path)
 }
 
-// below returns a path relative to dir, with slashes, and whether it is dir or inside it.
-func below(dir, path string) (string, bool) {
+// relativeInside returns path relative to dir, with slashes, and reports whether path is dir or inside it.
+func relativeInside(dir, path string) (string, bool) {
 	rel, err := filepath.Rel(dir, path)
 	return filepath.ToSlash(rel), err == nil && filepath.IsLocal(rel)
 }
 
-// readRegular reads a file. A device or a pipe might never end.
-func readRegular(path string, limit int64) ([]byte, error) {
+// readRegularFile reads a file of at most limit bytes. It refuses devices and pipes, because reading them might never end.
+func readRegularFile(path string, limit int64) ([]byte, error) {
 	switch info, err := os.Stat(path); {
 	case os.IsNotExist(err):
 		return nil, fmt.Errorf("%s does not exist", path)

@@ -12,8 +12,8 @@ import (
 	"github.com/isonomia-mesh/isonomia/model/state"
 )
 
-// ParseSecrets reads an env file whose variables become secrets. It refuses one that uses a variable which it does not set: that is
-// mostly a dollar sign in a password, which would be cut short. Errors quote nothing, because even a name may be a stray part of a key.
+// ParseSecrets parses an env file whose variables become secrets. It rejects references to variables that the file does not set: usually that is a
+// dollar sign in a password, which would be truncated. Errors quote nothing from the file, because even a name may be part of a key.
 func ParseSecrets(raw []byte) (map[string]string, error) {
 	text, err := textfile.Decode(raw)
 	if err == nil {
@@ -25,17 +25,17 @@ func ParseSecrets(raw []byte) (map[string]string, error) {
 	env, unset, expanded := map[string]string{}, rand.Text(), 0
 	err = dotenv.ParseWithFormat(strings.NewReader(string(text)+"\n"), "", env, func(name string) (string, bool) {
 		value, ok := env[name]
-		if expanded += len(value); !ok || expanded > maxExpanded {
+		if expanded += len(value); !ok || expanded > maxExpandedBytes {
 			return unset, true
 		}
 		return value, true
 	}, "")
 	const remedy = "write NAME=VALUE, close all quotes, and put a value with a dollar sign in single quotes"
 	switch {
-	case expanded > maxExpanded:
-		return nil, fmt.Errorf("the variables expand to more than %d MiB", maxExpanded>>20)
-	case err != nil && saysLine().MatchString(err.Error()):
-		return nil, fmt.Errorf("line %d cannot be read: %s", lineIn("", err).Line, remedy)
+	case expanded > maxExpandedBytes:
+		return nil, fmt.Errorf("the variables expand to more than %d MiB", maxExpandedBytes>>20)
+	case err != nil && errorLinePattern().MatchString(err.Error()):
+		return nil, fmt.Errorf("line %d cannot be read: %s", errorPosition("", err).Line, remedy)
 	case err != nil:
 		return nil, errors.New("a value cannot be read: " + remedy)
 	}
@@ -52,7 +52,7 @@ func ParseSecrets(raw []byte) (map[string]string, error) {
 	return env, nil
 }
 
-// lineThatSets returns the number of the last line that begins with a name.
+// lineThatSets returns the number of the last line of an env file that assigns the named variable.
 func lineThatSets(text []byte, name string) (number int) {
 	for i, line := range strings.Split(string(text), "\n") {
 		key := strings.TrimPrefix(strings.TrimSpace(line), "export ")

@@ -11,29 +11,29 @@ import (
 	"github.com/isonomia-mesh/isonomia/model/state"
 )
 
-// Selection says which services a deployment is about. The zero value is the whole project and nothing else.
+// Selection says which services a deployment changes. The zero value deploys the whole project, and keeps no other service.
 //
-// A cluster only knows whole models. So a deployment of some services takes their blocks from the new translation, and the blocks
-// of all others from the deployed model.
+// A cluster accepts only whole models. So a partial deployment takes the selected services' blocks from the new translation, and all other blocks
+// from the deployed model.
 type Selection struct {
-	Services []string // as the user wrote them; none means all that are enabled
-	NoDeps   bool     // their dependencies stay as they are, if those are deployed
-	// KeepsOthers leaves the deployed services whose profile is not enabled, and KeepsOrphans those that the files lack.
+	Services []string // names as the user typed them; empty means all enabled services
+	NoDeps   bool     // leave the dependencies of Services unchanged, if they are already deployed
+	// KeepsOthers keeps deployed services whose profile is not enabled. KeepsOrphans keeps deployed services that the files no longer have.
 	KeepsOthers, KeepsOrphans bool
 }
 
-// modelBlock is a service or an ingress of a translated model.
+// modelBlock is the text of one service block or ingress block in a generated model.
 type modelBlock struct {
 	name    string
 	lines   []string
-	origins []place  // of each line; nil in the deployed model
-	needs   []string // services of the model
+	origins []keyPath // the YAML key that each line came from; nil for a block of the deployed model
+	needs   []string  // the names of the model's services that this block refers to
 	// isComposeService is false for volumes and files. It is true for a database with replicas, although that is no container.
 	isComposeService bool
-	isDeployed       bool // it is from the deployed model
+	isDeployed       bool // the block comes from the deployed model, not from the new translation
 }
 
-// modelBlocks is a translated model, in the order of its text.
+// modelBlocks is a generated model split into its blocks, in their original order.
 type modelBlocks struct {
 	head                modelBlock
 	services, ingresses []*modelBlock
@@ -47,11 +47,11 @@ func blockNamed(all []*modelBlock, name string) *modelBlock {
 }
 
 // splitModel splits a model at the empty line that translator.block writes before each service and ingress.
-func splitModel(text string, origins []place, m *config.Model) (out modelBlocks) {
+func splitModel(text string, origins []keyPath, m *config.Model) (out modelBlocks) {
 	lines := strings.Split(strings.TrimSuffix(text, "\n"), "\n")
-	starts := map[int]*modelBlock{} // by the line before the header, counted from 0
+	starts := map[int]*modelBlock{} // keyed by the 0-based number of the empty line before the block
 	for _, s := range m.Services {
-		if s.IsMirror() { // the parser adds it
+		if s.IsMirror() { // the parser adds the mirror service, so it has no block in the text
 			continue
 		}
 		b := &modelBlock{name: s.Name, needs: slices.Concat(slices.Collect(maps.Values(s.DependsOn)), s.Uses), isComposeService: s.HasImage()}
@@ -85,30 +85,30 @@ func splitModel(text string, origins []place, m *config.Model) (out modelBlocks)
 	return out
 }
 
-// selector chooses the blocks of the model for a Selection.
-type selector struct {
+// blockSelector combines blocks of the new and the deployed model according to a Selection.
+type blockSelector struct {
 	*translator
 	Selection
 	next, old modelBlocks
-	chosen    map[string]*modelBlock // services, by name
+	chosen    map[string]*modelBlock // the service blocks chosen so far, by name
 }
 
-// applySelection replaces the model by one that leaves the services outside the Selection as they are.
+// applySelection rewrites the model so that the services outside the Selection stay as they are deployed.
 func (t *translator) applySelection() {
-	s := &selector{translator: t, Selection: t.project.Selection, chosen: map[string]*modelBlock{}}
+	s := &blockSelector{translator: t, Selection: t.project.Selection, chosen: map[string]*modelBlock{}}
 	if len(s.Services) == 0 && !s.KeepsOthers {
 		return
 	}
 	s.next = splitModel(string(t.Source.Files[ModelFile]), t.origins, t.Config)
 	s.old = t.deployedBlocks()
-	s.chooseNamed()
-	s.chooseUnchanged()
+	s.chooseSelectedServices()
+	s.chooseUnchangedServices()
 	ingresses := s.chooseIngresses()
 	for _, name := range state.SortedKeys(s.chosen) {
-		s.addNeeded(s.chosen[name])
+		s.addDependencies(s.chosen[name])
 	}
 	for _, b := range ingresses {
-		s.addNeeded(b)
+		s.addDependencies(b)
 	}
 	services := slices.Collect(maps.Values(s.chosen))
 	isAllNew := func(chosen, next []*modelBlock) bool {
@@ -117,20 +117,20 @@ func (t *translator) applySelection() {
 	if t.diagnostics.HasErrors() || isAllNew(services, s.next.services) && isAllNew(ingresses, s.next.ingresses) {
 		return
 	}
-	s.noteUnapplied()
-	s.write(slices.Concat(inOrder(services), inOrder(ingresses)))
+	s.recordUnapplied()
+	s.writeModel(slices.Concat(sortBlocks(services), sortBlocks(ingresses)))
 }
 
-// inOrder sorts blocks as a whole translation has them, so that the same services give the same text however they were deployed.
-func inOrder(blocks []*modelBlock) []*modelBlock {
+// sortBlocks puts blocks in the order of a full translation, so that partial and full deployments of the same services give the same text.
+func sortBlocks(blocks []*modelBlock) []*modelBlock {
 	rank := map[bool]int{true: 0, false: 1}
 	return slices.SortedFunc(slices.Values(blocks), func(a, b *modelBlock) int {
 		return cmp.Or(rank[a.isComposeService]-rank[b.isComposeService], strings.Compare(a.name, b.name))
 	})
 }
 
-// noteUnapplied finds the containers that the files describe otherwise than they will run.
-func (s *selector) noteUnapplied() {
+// recordUnapplied records the services whose definition in the Compose files differs from the one that will be deployed.
+func (s *blockSelector) recordUnapplied() {
 	for _, b := range s.next.services {
 		if chosen := s.chosen[b.name]; b.isComposeService && (chosen == nil || !slices.Equal(chosen.lines, b.lines)) {
 			s.unapplied = append(s.unapplied, b.name)
@@ -138,14 +138,14 @@ func (s *selector) noteUnapplied() {
 	}
 }
 
-// isWithheld reports whether the stored files have changes of a container that their deployment has not applied. Somebody
-// without a checkout applies those only by naming the container.
-func (s *selector) isWithheld(name string) bool {
+// hasWithheldChanges reports whether the files stored in the cluster have undeployed changes to a service, which must stay undeployed. A user without
+// a checkout applies such changes only by naming the service.
+func (s *blockSelector) hasWithheldChanges(name string) bool {
 	d := &s.project.deployed
 	return s.project.fromCluster && !d.Down && slices.Contains(d.Unapplied, name) && !s.isNamed(name)
 }
 
-// deployedBlocks returns the blocks of the services that run.
+// deployedBlocks returns the deployed model's blocks, without services that have since been undeployed.
 func (t *translator) deployedBlocks() modelBlocks {
 	d := t.project.deployed
 	if d.Model == "" || d.Down {
@@ -163,8 +163,8 @@ func (t *translator) deployedBlocks() modelBlocks {
 	return old
 }
 
-// chooseNamed takes the selected services from the files, with their volumes, files and dependencies.
-func (s *selector) chooseNamed() {
+// chooseSelectedServices takes the selected services from the new translation, with their volumes, files and dependencies.
+func (s *blockSelector) chooseSelectedServices() {
 	var take func(b *modelBlock)
 	take = func(b *modelBlock) {
 		if s.chosen[b.name] != nil {
@@ -176,7 +176,7 @@ func (s *selector) chooseNamed() {
 			if needed == nil {
 				continue
 			}
-			if stays := needed.isComposeService && (s.NoDeps || s.isWithheld(name)) && blockNamed(s.old.services, name) != nil; !stays {
+			if stays := needed.isComposeService && (s.NoDeps || s.hasWithheldChanges(name)) && blockNamed(s.old.services, name) != nil; !stays {
 				take(needed)
 			}
 		}
@@ -184,7 +184,7 @@ func (s *selector) chooseNamed() {
 	for _, b := range s.next.services {
 		switch {
 		case !b.isComposeService || len(s.Services) > 0 && !s.isNamed(b.name):
-		case s.isWithheld(b.name):
+		case s.hasWithheldChanges(b.name):
 			s.add(config.SeverityWarning, config.Range{}, "To apply these changes, name the service in the command.", "the Compose files stored in the cluster have changes of "+b.name+" that were not deployed, so that service stays as it is")
 		default:
 			take(b)
@@ -193,17 +193,17 @@ func (s *selector) chooseNamed() {
 	for _, name := range s.Services {
 		if s.chosen[modelName(name)] == nil && !slices.Contains(s.project.withoutReplicas, modelName(name)) {
 			known := s.project.spec.ServiceNames()
-			s.fail(place{"services"}, cmp.Or(config.Suggestion(name, known), "The project has "+strings.Join(known, ", ")+"."), "the project has no service %s", strconv.Quote(name))
+			s.fail(keyPath{"services"}, cmp.Or(config.Suggestion(name, known), "The project has "+strings.Join(known, ", ")+"."), "the project has no service %s", strconv.Quote(name))
 		}
 	}
 }
 
-func (s *selector) isNamed(name string) bool {
+func (s *blockSelector) isNamed(name string) bool {
 	return slices.ContainsFunc(s.Services, func(given string) bool { return modelName(given) == name })
 }
 
-// chooseUnchanged takes the containers that stay as they are from the deployed model.
-func (s *selector) chooseUnchanged() {
+// chooseUnchangedServices takes the blocks of the services that stay unchanged from the deployed model.
+func (s *blockSelector) chooseUnchangedServices() {
 	inFiles := slices.Clone(s.project.withoutReplicas)
 	for name := range s.project.spec.AllServices() {
 		inFiles = append(inFiles, modelName(name))
@@ -225,8 +225,8 @@ func (s *selector) chooseUnchanged() {
 	}
 }
 
-// chooseIngresses takes an ingress from the files if it leads to a selected container, or did so before.
-func (s *selector) chooseIngresses() (chosen []*modelBlock) {
+// chooseIngresses takes an ingress from the new translation if it routes, or used to route, to a selected service. Others stay as deployed.
+func (s *blockSelector) chooseIngresses() (chosen []*modelBlock) {
 	leadsTo := func(b *modelBlock, deployed bool) bool {
 		return b != nil && slices.ContainsFunc(b.needs, func(name string) bool {
 			to := s.chosen[name]
@@ -238,7 +238,7 @@ func (s *selector) chooseIngresses() (chosen []*modelBlock) {
 		return old != nil && old.isComposeService && s.chosen[name] == nil
 	}
 	for _, b := range s.next.ingresses {
-		owner := b.origins[0] // services.NAME, and so on
+		owner := b.origins[0] // a key path that starts with services.NAME
 		isOwned := len(owner) > 1 && s.chosen[modelName(owner[1])] != nil && !s.chosen[modelName(owner[1])].isDeployed
 		if isOwned || leadsTo(b, false) || leadsTo(blockNamed(s.old.ingresses, b.name), false) {
 			chosen = append(chosen, b)
@@ -253,8 +253,8 @@ func (s *selector) chooseIngresses() (chosen []*modelBlock) {
 	return chosen
 }
 
-// addNeeded adds what a block needs and the model still lacks. What is deployed stays as it is, unless only new blocks need it.
-func (s *selector) addNeeded(b *modelBlock) {
+// addDependencies adds the missing services that b needs. It prefers their deployed blocks if b is deployed, and their new blocks otherwise.
+func (s *blockSelector) addDependencies(b *modelBlock) {
 	for _, name := range b.needs {
 		next, old := blockNamed(s.next.services, name), blockNamed(s.old.services, name)
 		needed := cmp.Or(next, old)
@@ -263,27 +263,27 @@ func (s *selector) addNeeded(b *modelBlock) {
 		}
 		if s.chosen[name] == nil && needed != nil {
 			s.chosen[name] = needed
-			s.addNeeded(needed)
+			s.addDependencies(needed)
 		}
 	}
 }
 
-// write makes the model of these blocks, and drops what the translation has noted for the others.
-func (s *selector) write(blocks []*modelBlock) {
+// writeModel rebuilds the model from blocks, and drops the secrets, data and builds that were recorded for services outside the selection.
+func (s *blockSelector) writeModel(blocks []*modelBlock) {
 	s.text.Reset()
 	s.origins = nil
 	var fromFiles strings.Builder
 	for _, b := range append([]*modelBlock{&s.next.head}, blocks...) {
 		for i, line := range b.lines {
 			if b.isDeployed {
-				s.line(nil, line)
+				s.writeLine(nil, line)
 				continue
 			}
-			s.line(b.origins[i], line)
+			s.writeLine(b.origins[i], line)
 			fromFiles.WriteString(line + "\n")
 		}
 	}
-	usedSecrets := secretsIn(fromFiles.String())
+	usedSecrets := referencedSecrets(fromFiles.String())
 	isOther := func(name string) bool { return s.chosen[name] == nil || s.chosen[name].isDeployed }
 	maps.DeleteFunc(s.Secrets, func(name, _ string) bool { return !usedSecrets[name] })
 	maps.DeleteFunc(s.Data, func(name string, _ Data) bool { return isOther(name) })
@@ -292,7 +292,7 @@ func (s *selector) write(blocks []*modelBlock) {
 	for _, name := range state.SortedKeys(s.chosen) {
 		switch b := s.chosen[name]; {
 		case b.isDeployed:
-			s.keepPackages(name)
+			s.keepDeployedPackages(name)
 			if tag := s.project.deployed.Builds[name]; tag != "" {
 				s.builtTags[name] = tag
 			}
@@ -301,17 +301,17 @@ func (s *selector) write(blocks []*modelBlock) {
 		}
 	}
 	warnings := len(s.diagnostics)
-	if s.parse(); !s.diagnostics.HasErrors() {
-		s.diagnostics = s.diagnostics[:warnings] // the first parse has given those of the new blocks
+	if s.parseModel(); !s.diagnostics.HasErrors() {
+		s.diagnostics = s.diagnostics[:warnings] // the first parse has already reported the new blocks' warnings
 	}
 }
 
-var anySecret = pattern(`\bsecret\.([\w-]+)`)
+var anySecretPattern = lazyRegexp(`\bsecret\.([\w-]+)`)
 
-// secretsIn returns the set of secrets that a part of a model refers to.
-func secretsIn(text string) map[string]bool {
+// referencedSecrets returns the set of secrets that a part of a model refers to.
+func referencedSecrets(text string) map[string]bool {
 	names := map[string]bool{}
-	for _, found := range anySecret().FindAllStringSubmatch(text, -1) {
+	for _, found := range anySecretPattern().FindAllStringSubmatch(text, -1) {
 		names[found[1]] = true
 	}
 	return names

@@ -15,31 +15,31 @@ import (
 
 // Docker's defaults for a health check.
 const (
-	healthInterval = 30 * time.Second
-	healthTimeout  = 30 * time.Second
-	healthRetries  = 3
+	defaultHealthInterval = 30 * time.Second
+	defaultHealthTimeout  = 30 * time.Second
+	defaultHealthRetries  = 3
 )
 
-// startDeadline is for services without a health check. Docker has none, and first starts often set up a database.
-const startDeadline = "2m"
+// defaultStartDeadline limits the start of a service without a health check. It is long, because a first start often initializes a database.
+const defaultStartDeadline = "2m"
 
 // service is a service of the Compose file. Its Deploy is never nil.
 type service struct {
 	*types.ServiceConfig
-	at        place
-	name      string // in the model
-	image     image.Config
-	extension settings
-	placement settings
-	database  settings // if that is a mapping
-	isJob     bool
-	replicas  bool // it has more than one instance
-	entries   []entry
+	at             keyPath
+	name           string // the service's name in the model
+	image          image.Config
+	extension      extensionMap
+	placement      extensionMap
+	database       extensionMap // the database key of x-isonomia, if its value is a mapping
+	isJob          bool
+	hasReplicas    bool // the service has more than one instance
+	ingressEntries []ingressEntry
 
 	traefik      traefikLabels
 	imageIsKnown bool
 
-	mounts            []mount // see mountsOf
+	mounts            []mount // cached by mountsOf
 	nodeMounts, tmpfs []string
 	createPaths       []string
 	localTime         bool
@@ -47,69 +47,69 @@ type service struct {
 
 	devices      []string
 	hostNetwork  bool
-	networkOwner *service // whose network it shares; nil if there is none
+	networkOwner *service // the service whose network this one shares, or nil
 }
 
 func (t *translator) addService(c *types.ServiceConfig, images map[string]image.Config) {
-	s := &service{ServiceConfig: c, at: place{"services", c.Name}, name: modelName(c.Name), tmpfs: slices.Clone(c.Tmpfs)}
+	s := &service{ServiceConfig: c, at: keyPath{"services", c.Name}, name: modelName(c.Name), tmpfs: slices.Clone(c.Tmpfs)}
 	s.image, s.Deploy = images[s.name], cmp.Or(c.Deploy, &types.DeployConfig{})
 	_, s.imageIsKnown = images[s.name]
 	s.traefik = readTraefikLabels(c)
-	s.extension = t.extension(s.at, c.Extensions, "copies", "mirror", "mirror_free", "strict", "backups", "ingress", "placement", "on_demand", "schedule", "start_deadline", "database", "shared_paths", "path_owners", keyTraefikLabels)
-	s.placement = t.inner(s.extension, "placement", "nodes", "instances", "constraints", "spread", "apart_from")
+	s.extension = t.parseExtension(s.at, c.Extensions, "copies", "mirror", "mirror_free", "strict", "backups", "ingress", "placement", "on_demand", "schedule", "start_deadline", "database", "shared_paths", "path_owners", keyTraefikLabels)
+	s.placement = t.parseNestedMapping(s.extension, "placement", "nodes", "instances", "constraints", "spread", "apart_from")
 	if _, mapping := s.extension.values["database"].(map[string]any); mapping {
-		s.database = t.inner(s.extension, "database", "replicas", "strict")
+		s.database = t.parseNestedMapping(s.extension, "database", "replicas", "strict")
 	}
 	s.isJob = strings.HasSuffix(s.Deploy.Mode, "-job") || s.extension.has("schedule")
 	for _, other := range t.project.spec.Services {
 		s.isJob = s.isJob || other.DependsOn[c.Name].Condition == types.ServiceConditionCompletedSuccessfully
 	}
-	t.backups(s.extension)
-	t.reserve(s.at, s.name, c.Name)
+	t.backupSettings(s.extension)
+	t.reserveName(s.at, s.name, c.Name)
 	t.services, t.byName[c.Name] = append(t.services, s), s
 }
 
-func (t *translator) service(s *service) {
-	t.block(s.at, "service", s.name, func() {
+func (t *translator) writeService(s *service) {
+	t.writeBlock(s.at, "service", s.name, func() {
 		t.set(s.at, "type", map[bool]string{true: "job", false: "image"}[s.isJob])
-		t.image(s)
+		t.writeImage(s)
 		t.set(s.at, "isolation", "container")
-		t.dependencies(s)
-		t.networks(s)
-		t.pass(s.extension, "schedule")
-		t.database(s)
-		t.instances(s)
+		t.writeDependencies(s)
+		t.writeNetworks(s)
+		t.copyAttributes(s.extension, "schedule")
+		t.writeDatabase(s)
+		t.writeInstances(s)
 		if s.isJob {
-			t.notForJobs(s)
+			t.warnOfKeysIgnoredInJob(s)
 		} else {
-			t.ports(s)
-			t.health(s)
-			t.update(s)
+			t.writePorts(s)
+			t.writeHealthCheck(s)
+			t.writeUpdateConfig(s)
 		}
-		t.mounts(s)
-		t.block(s.at, "run", "", func() { t.program(s); t.confinement(s); t.limits(s) })
-		t.reservations(s)
-		t.constraints(s)
+		t.writeMounts(s)
+		t.writeBlock(s.at, "run", "", func() { t.writeProcessSettings(s); t.writeSandboxSettings(s); t.writeLimits(s) })
+		t.writeReservations(s)
+		t.writeConstraints(s)
 		if s.extension.has("on_demand") {
-			onDemand := t.inner(s.extension, "on_demand", attributesOf("on_demand")...)
-			t.block(onDemand.at, "on_demand", "", func() { t.pass(onDemand, attributesOf("on_demand")...) })
+			onDemand := t.parseNestedMapping(s.extension, "on_demand", blockAttributeNames("on_demand")...)
+			t.writeBlock(onDemand.at, "on_demand", "", func() { t.copyAttributes(onDemand, blockAttributeNames("on_demand")...) })
 		}
 	})
 }
 
-func (t *translator) notForJobs(s *service) {
-	for _, key := range []place{{"ports"}, {"healthcheck"}, {"restart"}, {"deploy", "restart_policy"}, {"deploy", "update_config"}, {extensionKey, "ingress"}} {
-		if n := t.docs.written(s.at.in(key...)); n != nil && n.Value != types.RestartPolicyNo {
+func (t *translator) warnOfKeysIgnoredInJob(s *service) {
+	for _, key := range []keyPath{{"ports"}, {"healthcheck"}, {"restart"}, {"deploy", "restart_policy"}, {"deploy", "update_config"}, {extensionKey, "ingress"}} {
+		if n := t.docs.exactNode(s.at.in(key...)); n != nil && n.Value != types.RestartPolicyNo {
 			t.warn(s.at.in(key...), "A job runs once until it exits, so settings for long-running services do not apply to it.", "%s has no effect, because %s is a job", key, s.Name)
 		}
 	}
 }
 
-// instances puts replicas on one node unless the file says how to spread them, so that any cluster can run them.
-func (t *translator) instances(s *service) {
-	at, total, nodes := t.either(s, "scale", "deploy", "replicas"), s.GetScale(), 1
+// writeInstances translates replicas. They all run on one node unless the file says how to spread them, so that any cluster can run them.
+func (t *translator) writeInstances(s *service) {
+	at, total, nodes := t.eitherKey(s, "scale", "deploy", "replicas"), s.GetScale(), 1
 	if s.Deploy.Mode == "global" {
-		s.replicas = true
+		s.hasReplicas = true
 		t.set(s.at.in("deploy", "mode"), "instances", "all")
 		return
 	}
@@ -121,12 +121,12 @@ func (t *translator) instances(s *service) {
 	}
 	if s.placement.has("instances") {
 		at = s.placement.at.in("instances")
-		if nodes, _ = typed(s.placement.values["instances"]).(int); nodes < 1 || total > 1 && total%nodes != 0 {
+		if nodes, _ = parseScalar(s.placement.values["instances"]).(int); nodes < 1 || total > 1 && total%nodes != 0 {
 			t.fail(at, "Set instances to a number of nodes among which the replicas can be divided equally.", "the instances setting does not fit %d replicas: every node must run the same number of replicas", total)
 			return
 		}
 	}
-	if s.replicas = max(nodes, total) > 1; nodes > 1 {
+	if s.hasReplicas = max(nodes, total) > 1; nodes > 1 {
 		t.set(at, "instances", nodes)
 	}
 	if total > nodes {
@@ -135,28 +135,28 @@ func (t *translator) instances(s *service) {
 	}
 }
 
-func (t *translator) program(s *service) {
+func (t *translator) writeProcessSettings(s *service) {
 	if s.Entrypoint != nil {
 		t.set(s.at.in("entrypoint"), "entrypoint", false)
 	}
-	t.command(s.at.in("command"), slices.Concat(slices.DeleteFunc(slices.Clone(s.Entrypoint), func(word string) bool { return word == "" && len(s.Entrypoint) == 1 }), s.Command))
-	t.optional(s.at.in("working_dir"), "dir", s.WorkingDir)
-	t.optional(s.at.in("user"), "user", strings.Trim(s.User, ":"))
-	t.optional(s.at.in("group_add"), "groups", s.GroupAdd)
-	t.optional(s.at.in("hostname"), "hostname", s.Hostname)
-	t.optional(s.at.in("init"), "init", s.Init != nil && *s.Init)
-	t.optional(s.at.in("tty"), "tty", s.Tty)
+	t.writeCommand(s.at.in("command"), slices.Concat(slices.DeleteFunc(slices.Clone(s.Entrypoint), func(word string) bool { return word == "" && len(s.Entrypoint) == 1 }), s.Command))
+	t.setIfNonZero(s.at.in("working_dir"), "dir", s.WorkingDir)
+	t.setIfNonZero(s.at.in("user"), "user", strings.Trim(s.User, ":"))
+	t.setIfNonZero(s.at.in("group_add"), "groups", s.GroupAdd)
+	t.setIfNonZero(s.at.in("hostname"), "hostname", s.Hostname)
+	t.setIfNonZero(s.at.in("init"), "init", s.Init != nil && *s.Init)
+	t.setIfNonZero(s.at.in("tty"), "tty", s.Tty)
 	if s.Umask != nil {
 		t.set(s.at.in("umask"), "umask", fmt.Sprintf("%04o", *s.Umask))
 	}
-	t.stop(s)
+	t.writeStopSettings(s)
 	if !s.isJob && !s.extension.has("on_demand") {
-		t.set(t.either(s, "restart", "deploy", "restart_policy"), "restart", restartPolicy(s))
+		t.set(t.eitherKey(s, "restart", "deploy", "restart_policy"), "restart", restartPolicy(s))
 	}
-	if t.pass(s.extension, "start_deadline"); !s.extension.has("start_deadline") && !s.isJob && !s.hasHealthCheck() {
-		t.set(s.at, "start_deadline", startDeadline)
+	if t.copyAttributes(s.extension, "start_deadline"); !s.extension.has("start_deadline") && !s.isJob && !s.hasHealthCheck() {
+		t.set(s.at, "start_deadline", defaultStartDeadline)
 	}
-	env := map[string]expression{}
+	env := map[string]hclExpression{}
 	for _, name := range state.SortedKeys(s.Environment) {
 		t.checkNoPasswordIsEmptied(s, name)
 		env[name] = t.withSecrets(s.at.in("environment", name), *s.Environment[name])
@@ -164,7 +164,7 @@ func (t *translator) program(s *service) {
 	setMap(t, s.at.in("environment"), "env", env)
 }
 
-func (t *translator) command(at place, words []string) {
+func (t *translator) writeCommand(at keyPath, words []string) {
 	var list []any
 	for _, word := range words {
 		list = append(list, t.withSecrets(at, word))
@@ -172,13 +172,13 @@ func (t *translator) command(at place, words []string) {
 			t.warn(at, "If the program can read the password from an environment variable, pass it in environment instead of on the command line.", "the users of a node can see %s in the list of processes, as under Docker", token)
 		}
 	}
-	t.optional(at, "command", list)
+	t.setIfNonZero(at, "command", list)
 }
 
-func (t *translator) stop(s *service) {
+func (t *translator) writeStopSettings(s *service) {
 	const shortest = 100 * time.Millisecond
 	numbered := map[string]string{"1": "HUP", "2": "INT", "3": "QUIT", "9": "KILL", "10": "USR1", "12": "USR2", "15": "TERM", "28": "WINCH"}
-	signal := cmp.Or(numbered[s.StopSignal], strings.TrimPrefix(strings.ToUpper(t.plain(s.at.in("stop_signal"), s.StopSignal)), "SIG"))
+	signal := cmp.Or(numbered[s.StopSignal], strings.TrimPrefix(strings.ToUpper(t.requireNoPassword(s.at.in("stop_signal"), s.StopSignal)), "SIG"))
 	if signal == "KILL" {
 		t.set(s.at.in("stop_signal"), "grace", shortest)
 		return
@@ -191,7 +191,7 @@ func (t *translator) stop(s *service) {
 	}
 }
 
-// restartPolicy differs from Docker in its default: nobody deploys a service for it to stay down after a crash.
+// restartPolicy returns the model's restart policy. Unlike Docker, it defaults to on-failure, so that a crashed service does not stay down.
 func restartPolicy(s *service) string {
 	switch p := s.Deploy.RestartPolicy; {
 	case p == nil && s.Restart == types.RestartPolicyUnlessStopped:
@@ -209,14 +209,14 @@ func restartPolicy(s *service) string {
 	}
 }
 
-func (t *translator) confinement(s *service) {
-	t.optional(s.at.in("read_only"), "read_only", s.ReadOnly)
-	t.optional(t.either(s, "tmpfs", "volumes"), "tmpfs", s.tmpfs)
-	t.nodePaths(s)
-	t.optional(s.at.in("extra_hosts"), "extra_hosts", s.extraHosts())
-	t.access(s)
-	t.optional(s.at.in("cap_add"), "capabilities", s.CapAdd)
-	t.optional(s.at.in("cap_drop"), "drop_capabilities", s.CapDrop)
+func (t *translator) writeSandboxSettings(s *service) {
+	t.setIfNonZero(s.at.in("read_only"), "read_only", s.ReadOnly)
+	t.setIfNonZero(t.eitherKey(s, "tmpfs", "volumes"), "tmpfs", s.tmpfs)
+	t.writeHostPaths(s)
+	t.setIfNonZero(s.at.in("extra_hosts"), "extra_hosts", s.extraHosts())
+	t.writeHostAccess(s)
+	t.setIfNonZero(s.at.in("cap_add"), "capabilities", s.CapAdd)
+	t.setIfNonZero(s.at.in("cap_drop"), "drop_capabilities", s.CapDrop)
 	for _, name := range s.CapAdd {
 		if slices.Contains([]string{"SYS_MODULE", "SYS_TIME", "SYS_RAWIO", "SYS_BOOT"}, strings.TrimPrefix(strings.ToUpper(name), "CAP_")) {
 			t.warn(s.at.in("cap_add", name), "Load kernel modules and set the clock on the nodes themselves, not from a container.", "%s has no effect here: a container has no privileges on the machine that runs it", name)
@@ -226,40 +226,40 @@ func (t *translator) confinement(s *service) {
 	for _, option := range s.SecurityOpt {
 		if value, ok := strings.CutPrefix(option, "no-new-privileges"); ok {
 			noNewPrivileges = strings.TrimLeft(value, ":=") != "false"
-		} else if !isUnconfined(option) {
+		} else if !isSeccompUnconfined(option) {
 			t.warn(s.at.in("security_opt", option), "Containers cannot choose their own seccomp profile or security labels.", "%s has no effect here", option)
 		}
 	}
-	t.optional(s.at.in("security_opt"), "no_new_privileges", noNewPrivileges)
+	t.setIfNonZero(s.at.in("security_opt"), "no_new_privileges", noNewPrivileges)
 	setMap(t, s.at.in("sysctls"), "sysctls", s.Sysctls)
 }
 
-// either returns the place of a setting that Compose has under two keys.
-func (t *translator) either(s *service, key string, other ...string) place {
-	if t.docs.written(s.at.in(key)) != nil {
+// eitherKey returns the key path of a setting that Compose accepts under two keys: key if the file has it, and otherwise other.
+func (t *translator) eitherKey(s *service, key string, other ...string) keyPath {
+	if t.docs.exactNode(s.at.in(key)) != nil {
 		return s.at.in(key)
 	}
 	return s.at.in(other...)
 }
 
-// limit returns the most that an instance may use.
-func (s *service) limit() types.Resource {
+// resourceLimits returns the CPU, memory and process limits of one instance.
+func (s *service) resourceLimits() types.Resource {
 	const defaultPeriod = 100_000 // microseconds
 	l := cmp.Or(s.Deploy.Resources.Limits, &types.Resource{})
 	quota := float32(max(s.CPUQuota, 0)) / float32(cmp.Or(s.CPUPeriod, defaultPeriod))
 	return types.Resource{NanoCPUs: cmp.Or(l.NanoCPUs, types.NanoCPUs(cmp.Or(s.CPUS, quota))), MemoryBytes: cmp.Or(l.MemoryBytes, s.MemLimit), Pids: cmp.Or(l.Pids, s.PidsLimit)}
 }
 
-func (t *translator) limits(s *service) {
+func (t *translator) writeLimits(s *service) {
 	const mostTasks = 1 << 22
-	limit := s.limit()
+	limit := s.resourceLimits()
 	if limit.Pids < 0 {
 		limit.Pids = mostTasks
 	}
-	t.optional(t.either(s, "mem_limit", "deploy", "resources", "limits", "memory"), "memory_limit", size(limit.MemoryBytes))
-	t.optional(t.either(s, "cpus", "deploy", "resources", "limits", "cpus"), "cores_limit", float32(limit.NanoCPUs))
-	t.optional(t.either(s, "pids_limit", "deploy", "resources", "limits", "pids"), "tasks", limit.Pids)
-	t.optional(s.at.in("shm_size"), "shm_size", size(s.ShmSize))
+	t.setIfNonZero(t.eitherKey(s, "mem_limit", "deploy", "resources", "limits", "memory"), "memory_limit", formatSize(limit.MemoryBytes))
+	t.setIfNonZero(t.eitherKey(s, "cpus", "deploy", "resources", "limits", "cpus"), "cores_limit", float32(limit.NanoCPUs))
+	t.setIfNonZero(t.eitherKey(s, "pids_limit", "deploy", "resources", "limits", "pids"), "tasks", limit.Pids)
+	t.setIfNonZero(s.at.in("shm_size"), "shm_size", formatSize(s.ShmSize))
 	ulimits := map[string]string{}
 	for name, u := range s.Ulimits {
 		ulimits[name] = fmt.Sprintf("%d:%d", cmp.Or(u.Single, u.Soft), cmp.Or(u.Single, u.Hard))
@@ -267,10 +267,10 @@ func (t *translator) limits(s *service) {
 	setMap(t, s.at.in("ulimits"), "ulimits", ulimits)
 }
 
-func (t *translator) reservations(s *service) {
-	at, limit, reserved := s.at.in("deploy", "resources", "reservations"), s.limit(), *cmp.Or(s.Deploy.Resources.Reservations, &types.Resource{})
-	memoryAt := t.either(s, "mem_reservation", at.in("memory")[len(s.at):]...)
-	unlimited := func(at place) { // resources would become the limit
+func (t *translator) writeReservations(s *service) {
+	at, limit, reserved := s.at.in("deploy", "resources", "reservations"), s.resourceLimits(), *cmp.Or(s.Deploy.Resources.Reservations, &types.Resource{})
+	memoryAt := t.eitherKey(s, "mem_reservation", at.in("memory")[len(s.at):]...)
+	unlimited := func(at keyPath) { // without a limit, the model would treat the reservation as the limit
 		t.warn(at, "A reservation affects the choice of a node only together with a limit, so add a limit.", "a resource reservation without a limit has no effect here")
 	}
 	if reserved.MemoryBytes = cmp.Or(reserved.MemoryBytes, s.MemReservation); reserved.MemoryBytes > 0 && limit.MemoryBytes <= 0 {
@@ -282,14 +282,14 @@ func (t *translator) reservations(s *service) {
 		reserved.NanoCPUs = 0
 	}
 	if reserved.MemoryBytes > 0 || reserved.NanoCPUs > 0 {
-		t.block(at, "resources", "", func() {
-			t.optional(memoryAt, "memory", size(reserved.MemoryBytes))
-			t.optional(at.in("cpus"), "cores", float32(reserved.NanoCPUs))
+		t.writeBlock(at, "resources", "", func() {
+			t.setIfNonZero(memoryAt, "memory", formatSize(reserved.MemoryBytes))
+			t.setIfNonZero(at.in("cpus"), "cores", float32(reserved.NanoCPUs))
 		})
 	}
 }
 
-func size(bytes types.UnitBytes) string {
+func formatSize(bytes types.UnitBytes) string {
 	switch {
 	case bytes <= 0:
 		return ""
@@ -299,30 +299,30 @@ func size(bytes types.UnitBytes) string {
 	return fmt.Sprint(int64(bytes))
 }
 
-func (t *translator) health(s *service) {
+func (t *translator) writeHealthCheck(s *service) {
 	h, at := s.HealthCheck, s.at.in("healthcheck")
 	if h == nil {
 		return
 	}
-	t.block(at, "health", "", func() {
+	t.writeBlock(at, "health", "", func() {
 		if h.Disable || slices.Index(h.Test, "NONE") == 0 {
 			t.set(at, "disabled", true)
 			return
 		}
-		var base image.Health // without a test, the node takes the rest from the image
+		var base image.Health // if the file sets no test, the node takes all unset values from the image
 		if len(h.Test) > 0 {
 			base = *cmp.Or(s.image.Health, &base)
-			base.Interval, base.Timeout, base.Retries = cmp.Or(base.Interval, healthInterval), cmp.Or(base.Timeout, healthTimeout), cmp.Or(base.Retries, healthRetries)
-			t.command(at.in("test"), s.healthCommand())
+			base.Interval, base.Timeout, base.Retries = cmp.Or(base.Interval, defaultHealthInterval), cmp.Or(base.Timeout, defaultHealthTimeout), cmp.Or(base.Retries, defaultHealthRetries)
+			t.writeCommand(at.in("test"), s.healthCommand())
 		}
-		t.optional(at.in("interval"), "interval", cmp.Or(duration(h.Interval), base.Interval))
-		t.optional(at.in("timeout"), "timeout", cmp.Or(duration(h.Timeout), base.Timeout))
-		t.optional(at.in("retries"), "retries", cmp.Or(*cmp.Or(h.Retries, new(uint64)), uint64(base.Retries)))
-		t.optional(at.in("start_period"), "start_period", cmp.Or(duration(h.StartPeriod), base.StartPeriod))
+		t.setIfNonZero(at.in("interval"), "interval", cmp.Or(durationOrZero(h.Interval), base.Interval))
+		t.setIfNonZero(at.in("timeout"), "timeout", cmp.Or(durationOrZero(h.Timeout), base.Timeout))
+		t.setIfNonZero(at.in("retries"), "retries", cmp.Or(*cmp.Or(h.Retries, new(uint64)), uint64(base.Retries)))
+		t.setIfNonZero(at.in("start_period"), "start_period", cmp.Or(durationOrZero(h.StartPeriod), base.StartPeriod))
 	})
 }
 
-// hasHealthCheck reports whether the file or the image has a check, whose times then limit the start.
+// hasHealthCheck reports whether the Compose file or the image defines a health check, whose timing then limits how long a start may take.
 func (s *service) hasHealthCheck() bool {
 	if h := s.HealthCheck; h != nil && (h.Disable || len(h.Test) > 0) {
 		return !h.Disable && slices.Index(h.Test, "NONE") != 0
@@ -341,16 +341,18 @@ func (s *service) healthCommand() []string {
 	}
 }
 
-func duration(d *types.Duration) time.Duration { return time.Duration(*cmp.Or(d, new(types.Duration))) }
+func durationOrZero(d *types.Duration) time.Duration {
+	return time.Duration(*cmp.Or(d, new(types.Duration)))
+}
 
-func (t *translator) update(s *service) {
+func (t *translator) writeUpdateConfig(s *service) {
 	u, at := s.Deploy.UpdateConfig, s.at.in("deploy", "update_config")
 	if u == nil {
 		return
 	}
-	t.block(at, "update", "", func() {
-		t.optional(at.in("order"), "order", u.Order)
-		t.optional(at.in("monitor"), "steady", time.Duration(u.Monitor))
+	t.writeBlock(at, "update", "", func() {
+		t.setIfNonZero(at.in("order"), "order", u.Order)
+		t.setIfNonZero(at.in("monitor"), "steady", time.Duration(u.Monitor))
 		if u.Parallelism != nil {
 			t.set(at.in("parallelism"), "at_once", cmp.Or(*u.Parallelism, uint64(s.GetScale())))
 		}

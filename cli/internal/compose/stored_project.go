@@ -15,16 +15,16 @@ import (
 	"github.com/isonomia-mesh/isonomia/model/state"
 )
 
-// LoadStored reads the project that the cluster keeps, for a machine without a checkout. Of opts, only Deployed, EnvFiles,
-// Profiles and Services count. The shell's variables do not: another person wrote the files, and must not get those.
+// LoadStored loads the project that the cluster stores, for a user without a checkout. It uses only Deployed, EnvFiles, Profiles and Services of
+// opts. It ignores the shell's variables, because files that somebody else wrote must not be able to read them.
 func LoadStored(ctx context.Context, opts Options) *Project {
 	p := newProject(opts.Deployed)
 	p.fromCluster = true
 	root, err := os.MkdirTemp("", "isonomia-project-")
 	if err == nil {
-		defer func() { _ = os.RemoveAll(root) }() // the system cleans up what is left there
+		defer func() { _ = os.RemoveAll(root) }() // the operating system cleans up leftover temporary files
 		p.storedRoot = root
-		opts.Dir, err = p.writeStored(root)
+		opts.Dir, err = p.writeStoredFiles(root)
 	}
 	if err != nil {
 		p.add(config.SeverityError, config.Range{}, "", fmt.Sprintf("the stored Compose files cannot be read: %v", err))
@@ -42,14 +42,14 @@ func LoadStored(ctx context.Context, opts Options) *Project {
 	return p
 }
 
-// writeStored writes the files that the loader reads by itself, and returns the project's directory.
-func (p *Project) writeStored(root string) (dir string, err error) {
+// writeStoredFiles writes the stored project's files below root, for the Compose loader to read, and returns the project's directory.
+func (p *Project) writeStoredFiles(root string) (dir string, err error) {
 	files := maps.Clone(p.deployed.Project.Files)
 	if len(p.deployed.Project.Main) == 0 || slices.ContainsFunc(p.deployed.Project.Main, func(name string) bool { return files[name] == "" }) {
 		return "", errors.New("one of the project's main Compose files is missing")
 	}
 	for _, file := range p.deployed.EnvFiles {
-		if file.Use == forInclude {
+		if file.Use == envFileForInclude {
 			files[file.Path] = p.envFileText(file.Values)
 		}
 	}
@@ -80,48 +80,48 @@ func (p *Project) envFileText(values storedValues) string {
 	escape := strings.NewReplacer(`\`, `\\`, `"`, `\"`, `$`, `$$`, "\n", `\n`, "\r", `\r`)
 	var b strings.Builder
 	for _, name := range state.SortedKeys(values) {
-		fmt.Fprintf(&b, "%s=\"%s\"\n", name, escape.Replace(p.variables.reveal(p.restore(values[name], nil))))
+		fmt.Fprintf(&b, "%s=\"%s\"\n", name, escape.Replace(p.variables.reveal(p.restoreValue(values[name], nil))))
 	}
 	return b.String()
 }
 
-// useStoredNames makes messages name the files as the user knows them, and not by their temporary paths.
+// useStoredNames replaces the temporary paths of a stored project's files with their original names, for use in messages.
 func (p *Project) useStoredNames() {
 	files := map[string][]byte{}
 	for file, text := range p.Source.Files {
-		files[p.stored(file)] = text
+		files[p.storedPathKey(file)] = text
 	}
 	p.Source.Files = files
 	for i := range p.docs.all {
-		p.docs.all[i].file = p.stored(p.docs.all[i].file)
+		p.docs.all[i].file = p.storedPathKey(p.docs.all[i].file)
 	}
-	for i := range p.main {
-		p.main[i] = p.stored(p.main[i])
+	for i := range p.mainFiles {
+		p.mainFiles[i] = p.storedPathKey(p.mainFiles[i])
 	}
 	for i, d := range p.diagnostics {
-		if _, isStored := below(p.storedRoot, d.Subject.File); isStored {
-			p.diagnostics[i].Subject.File = p.stored(d.Subject.File)
+		if _, isStored := relativeInside(p.storedRoot, d.Subject.File); isStored {
+			p.diagnostics[i].Subject.File = p.storedPathKey(d.Subject.File)
 		}
 	}
 }
 
-// mayInclude reports whether the loader may read a file. A stored project must not name other files of this machine.
+// mayInclude reports whether the Compose loader may read a file. A project from the cluster must not read local files outside itself.
 func (p *Project) mayInclude(file string) bool {
-	_, isStored := below(p.storedRoot, file)
+	_, isStored := relativeInside(p.storedRoot, file)
 	return !p.fromCluster || isStored
 }
 
-// asInCheckout returns the source of a bind mount of a stored project as the machine with the checkout saw it. An absolute path
-// into that checkout, such as ${PWD}/data, is a file of the project, and ~ is the home directory on that machine.
-func (p *Project) asInCheckout(source, written string) string {
+// resolveAsInCheckout resolves a stored project's bind mount source as on the machine that deployed it. An absolute path into that checkout, such as
+// ${PWD}/data, is a project file, and ~ is the home directory on that machine.
+func (p *Project) resolveAsInCheckout(source, written string) string {
 	if !p.fromCluster {
 		return source
 	}
 	if home, err := os.UserHomeDir(); err == nil && strings.HasPrefix(written, "~") {
-		rest, _ := below(home, source)
+		rest, _ := relativeInside(home, source)
 		source = path.Join(p.deployed.Home, rest)
 	}
-	if rel, inside := below(filepath.FromSlash(p.deployed.Dir), source); inside && p.deployed.Dir != "/" {
+	if rel, inside := relativeInside(filepath.FromSlash(p.deployed.Dir), source); inside && p.deployed.Dir != "/" {
 		return filepath.Join(p.Dir, filepath.FromSlash(rel))
 	}
 	return source

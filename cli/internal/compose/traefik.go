@@ -13,31 +13,31 @@ import (
 	"github.com/isonomia-mesh/isonomia/model/state"
 )
 
-// This file decides whether Traefik's labels become the ingress, and tells the user. traefik_labels.go, traefik_rule.go and
-// traefik_middlewares.go read a router, and traefik_routes.go chooses among the routes of a host.
+// This file decides whether Traefik's labels are translated to ingresses, and reports the result. traefik_labels.go, traefik_rule.go and
+// traefik_middlewares.go parse a router, and traefik_routes.go chooses among the routes of a host.
 
 const keyTraefikLabels = "traefik_labels"
 
-// traefikMark is a line of the model of a project whose labels apply by default. A project that was deployed without it must not be
-// published by a deployment of the same files.
+// traefikMark is a comment line in the model of a project whose Traefik labels apply by default. If a project was deployed without it, redeploying
+// the same files must not publish its routes.
 const traefikMark = "# Traefik's labels apply by default"
 
 const (
-	optIn  = "write " + extensionKey + ": {" + keyTraefikLabels + ": true} at the top of the Compose file"
-	optOut = "write " + extensionKey + ": {" + keyTraefikLabels + ": false} at the top of the Compose file"
+	enableLabelsHint  = "write " + extensionKey + ": {" + keyTraefikLabels + ": true} at the top of the Compose file"
+	disableLabelsHint = "write " + extensionKey + ": {" + keyTraefikLabels + ": false} at the top of the Compose file"
 )
 
-// HasTraefikMark reports whether the labels of a deployed project apply by default.
+// HasTraefikMark reports whether the deployed project's Traefik labels are translated to ingresses by default.
 func (d *Deployed) HasTraefikMark() bool {
 	return slices.Contains(strings.Split(d.Model, "\n"), traefikMark)
 }
 
-// readTraefikRoutes adds the entries that labels ask for. The services' own entries must have been read.
+// readTraefikRoutes adds ingress entries for the services' Traefik labels. Call it after readIngressEntries.
 func (t *translator) readTraefikRoutes() {
-	var routers []*router
+	var routers []*traefikRouter
 	applies := map[*service]bool{}
 	for _, s := range t.services {
-		applies[s] = t.appliesLabels(s)
+		applies[s] = t.shouldApplyLabels(s)
 		for _, name := range state.SortedKeys(s.traefik.routers) {
 			routers = append(routers, t.readRouter(s, name))
 		}
@@ -45,10 +45,10 @@ func (t *translator) readTraefikRoutes() {
 	hosts := map[string]bool{}
 	for _, r := range routers {
 		if !applies[r.owner] {
-			if !r.restricts() {
+			if !r.mayRestrictClients() {
 				r.matches = nil
 			}
-			r.refuse("its labels are not applied") // so no other router gets what it protects
+			r.markUnpublishable("its labels are not applied") // it stays in the list, so that no other router takes over the paths that it protects
 			continue
 		}
 		for _, m := range r.matches {
@@ -56,7 +56,7 @@ func (t *translator) readTraefikRoutes() {
 				hosts[m.host] = true
 			}
 		}
-		if r.problem != "" && !r.isForHTTPOfOthers(routers) {
+		if r.problem != "" && !r.isRedundantHTTPRouter(routers) {
 			t.warnOfRouter(r, "", r.problem)
 		}
 	}
@@ -65,24 +65,24 @@ func (t *translator) readTraefikRoutes() {
 	}
 }
 
-// isForHTTPOfOthers reports whether a router only does what an ingress does by itself: it takes the HTTP requests of HTTPS routers.
-func (r *router) isForHTTPOfOthers(all []*router) bool {
-	hasSameRule := func(other *router) bool { return other.secure && slices.Equal(other.matches, r.matches) }
+// isRedundantHTTPRouter reports whether a router only handles plain HTTP for an HTTPS router, which an ingress does automatically.
+func (r *traefikRouter) isRedundantHTTPRouter(all []*traefikRouter) bool {
+	hasSameRule := func(other *traefikRouter) bool { return other.acceptsHTTPS && slices.Equal(other.matches, r.matches) }
 	return r.onlyHTTP && (r.redirects || slices.ContainsFunc(all, hasSameRule))
 }
 
-// appliesLabels warns if the labels of a service are not applied, unless the file asks for that.
-func (t *translator) appliesLabels(s *service) bool {
-	setting := firstWith([]settings{s.extension, t.defaults}, keyTraefikLabels)
-	wanted, isGiven := typed(setting.values[keyTraefikLabels]).(bool)
+// shouldApplyLabels reports whether a service's Traefik labels are translated. If not, it warns, unless the Compose file turned them off.
+func (t *translator) shouldApplyLabels(s *service) bool {
+	setting := firstLayerWithKey([]extensionMap{s.extension, t.defaults}, keyTraefikLabels)
+	wanted, isGiven := parseScalar(setting.values[keyTraefikLabels]).(bool)
 	if setting.has(keyTraefikLabels) && !isGiven {
 		t.fail(setting.at.in(keyTraefikLabels), "Write true or false.", "%s cannot be %q", keyTraefikLabels, fmt.Sprint(setting.values[keyTraefikLabels]))
 	}
 	if !s.traefik.hasRouters() || isGiven && !wanted {
 		return false
 	}
-	why, hint := t.whyLabelsDoNotApply(s, wanted)
-	at := t.either(s, "labels", "deploy", "labels")
+	why, hint := t.reasonToIgnoreLabels(s, wanted)
+	at := t.eitherKey(s, "labels", "deploy", "labels")
 	if why != "" {
 		t.warn(at, hint, "Traefik's labels of %s are not applied, because %s", s.Name, why)
 	} else if s.traefik.hasOtherRouters {
@@ -91,14 +91,14 @@ func (t *translator) appliesLabels(s *service) bool {
 	return why == ""
 }
 
-func (t *translator) whyLabelsDoNotApply(s *service, wanted bool) (why, hint string) {
-	const silence = " To end this warning, " + optOut + "."
+func (t *translator) reasonToIgnoreLabels(s *service, wanted bool) (why, hint string) {
+	const silence = " To end this warning, " + disableLabelsHint + "."
 	if s.extension.has("ingress") {
 		return "the service has an ingress of its own", "Remove the labels or the ingress." + silence
 	}
 	all := t.project.spec.AllServices()
 	for _, name := range state.SortedKeys(all) {
-		if port := t.webPortOf(new(all[name])); port != 0 {
+		if port := t.publishedWebPort(new(all[name])); port != 0 {
 			return fmt.Sprintf("%s publishes port %d", name, port),
 				"Traefik cannot read labels without Docker. To let the built-in ingress serve the labels, remove the service that publishes this port." + silence
 		}
@@ -108,26 +108,26 @@ func (t *translator) whyLabelsDoNotApply(s *service, wanted bool) (why, hint str
 	}
 	switch {
 	case t.project.IgnoresTraefik && !wanted:
-		return "the project or its nodes are from a release that ignored them", "To publish the routes, " + optIn + "." + silence
+		return "the project or its nodes are from a release that ignored them", "To publish the routes, " + enableLabelsHint + "." + silence
 	case t.labelsError != "":
 		return "their ingress would be invalid: " + t.labelsError, "Correct the labels, or give each service an ingress in " + extensionKey + "." + silence
 	}
 	return "", ""
 }
 
-// webPortOf returns 80 or 443 if a service publishes that port on its node, and otherwise 0.
-func (t *translator) webPortOf(c *types.ServiceConfig) int {
+// publishedWebPort returns 80 or 443 if a service publishes that port on its node, and otherwise 0.
+func (t *translator) publishedWebPort(c *types.ServiceConfig) int {
 	var ranges []string
 	for _, p := range c.Ports {
 		ranges = append(ranges, p.Published)
 	}
 	if s := t.byName[c.Name]; s != nil && c.NetworkMode == "host" {
-		for _, port := range numbers(slices.Concat(c.Expose, s.image.Ports)) {
+		for _, port := range portNumbers(slices.Concat(c.Expose, s.image.Ports)) {
 			ranges = append(ranges, strconv.Itoa(port))
 		}
 	}
 	for _, text := range ranges {
-		first, _, _ := strings.Cut(text, "-") // of a range for one port, the first number is published
+		first, _, _ := strings.Cut(text, "-") // if one container port is published on a range, the range's first port is used
 		if port, _ := strconv.Atoi(first); port == 80 || port == 443 {
 			return port
 		}
@@ -135,26 +135,26 @@ func (t *translator) webPortOf(c *types.ServiceConfig) int {
 	return 0
 }
 
-var entryPointMiddleware = pattern(`(?i)entrypoints[._][\w-]+[._]http[._]middlewares`)
+var entryPointMiddlewarePattern = lazyRegexp(`(?i)entrypoints[._][\w-]+[._]http[._]middlewares`)
 
 func setsMiddlewareOfEntryPoint(c *types.ServiceConfig) bool {
-	return slices.ContainsFunc(slices.Concat(c.Command, c.Entrypoint, state.SortedKeys(c.Environment)), entryPointMiddleware().MatchString)
+	return slices.ContainsFunc(slices.Concat(c.Command, c.Entrypoint, state.SortedKeys(c.Environment)), entryPointMiddlewarePattern().MatchString)
 }
 
-func (t *translator) warnOfRouter(r *router, where, why string) {
+func (t *translator) warnOfRouter(r *traefikRouter, where, why string) {
 	t.warn(r.at, fmt.Sprintf("To publish the route, give %s an ingress in %s, with basic_auth, forward_auth or allow if the route needs protection.", r.owner.Name, extensionKey),
 		"Traefik's router %s is not published%s: %s", r.name, where, why)
 }
 
-// publishHost adds the entries of one host.
-func (t *translator) publishHost(host string, routers []*router) {
-	own := t.ownEntries(host)
-	var all []route
+// publishHost adds ingress entries for the Traefik routes of one host, and warns about the routes that cannot be published.
+func (t *translator) publishHost(host string, routers []*traefikRouter) {
+	own := t.explicitEntries(host)
+	var all []traefikRoute
 	for _, r := range routers {
 		for _, m := range r.matches {
-			candidate := route{match: m, router: r}
-			isReplaced := func(e entry) bool {
-				return candidate.hasSamePrefix(route{match: match{path: e.path, exact: typed(e.values["exact"]) == true}})
+			candidate := traefikRoute{requestMatch: m, traefikRouter: r}
+			isReplaced := func(e ingressEntry) bool {
+				return candidate.hasSamePrefix(traefikRoute{requestMatch: requestMatch{path: e.path, exact: parseScalar(e.values["exact"]) == true}})
 			}
 			if m.hasHost(host) && !slices.ContainsFunc(own, isReplaced) {
 				all = append(all, candidate)
@@ -163,23 +163,23 @@ func (t *translator) publishHost(host string, routers []*router) {
 	}
 	chosen := chooseRoutes(host, all)
 	for _, r := range chosen.withheld {
-		t.warnOfRouter(r.router, " at "+r.String(), r.withheld)
+		t.warnOfRouter(r.traefikRouter, " at "+r.String(), r.withheld)
 	}
 	for _, r := range chosen.published {
-		e := entry{settings: settings{r.at, chosen.settingsOf(r)}, service: r.backend.service, port: r.backend.port, host: host, path: r.prefix()}
+		e := ingressEntry{extensionMap: extensionMap{r.at, chosen.settingsOf(r)}, service: r.backend.service, port: r.backend.port, host: host, path: r.prefix()}
 		if len(own) == 0 && chosen.tls != "auto" {
 			e.values["tls"] = chosen.tls
 		}
-		t.resolveEntry(&e)
-		r.owner.entries = append(r.owner.entries, e)
-		t.tellOfRoute(r, chosen, len(own) == 0)
+		t.resolveIngressReferences(&e)
+		r.owner.ingressEntries = append(r.owner.ingressEntries, e)
+		t.reportPublishedRoute(r, chosen, len(own) == 0)
 	}
 }
 
-// ownEntries returns what x-isonomia says about a host.
-func (t *translator) ownEntries(host string) (own []entry) {
+// explicitEntries returns the ingress entries for a host that are written in x-isonomia, rather than derived from labels.
+func (t *translator) explicitEntries(host string) (own []ingressEntry) {
 	for _, s := range t.services {
-		for _, e := range s.entries {
+		for _, e := range s.ingressEntries {
 			if s.extension.has("ingress") && strings.EqualFold(e.host, host) {
 				own = append(own, e)
 			}
@@ -188,7 +188,7 @@ func (t *translator) ownEntries(host string) (own []entry) {
 	return own
 }
 
-func (t *translator) tellOfRoute(r route, chosen hostRoutes, choosesTLS bool) {
+func (t *translator) reportPublishedRoute(r traefikRoute, chosen hostRoutes, choosesTLS bool) {
 	t.usesLabels = true
 	address, audience := r.String(), "everybody"
 	if choosesTLS {
@@ -200,19 +200,19 @@ func (t *translator) tellOfRoute(r route, chosen hostRoutes, choosesTLS bool) {
 	if r.values[keyForwardAuth] != nil {
 		audience += ", behind a login"
 	}
-	t.warn(r.at, "The built-in ingress does Traefik's work, on the nodes' ports 80 and 443. To ignore the labels, "+optOut+".",
+	t.warn(r.at, "The built-in ingress does Traefik's work, on the nodes' ports 80 and 443. To ignore the labels, "+disableLabelsHint+".",
 		"Traefik's labels publish %s at %s for %s", r.backend.service, address, audience)
 	if r.portIsAGuess {
-		t.omitted = append(t.omitted, fmt.Sprintf("check that %s serves %s on port %d", r.backend.service, r, r.backend.port))
+		t.manualSteps = append(t.manualSteps, fmt.Sprintf("check that %s serves %s on port %d", r.backend.service, r, r.backend.port))
 	}
-	isWider := func(other route) bool { return !other.hasSamePrefix(r) && other.hasPathsOf(r.match) }
-	if r.restricts() && !r.exact && !strings.HasSuffix(r.path, "/") && slices.ContainsFunc(chosen.published, isWider) {
+	isWider := func(other traefikRoute) bool { return !other.hasSamePrefix(r) && other.includesPathsOf(r.requestMatch) }
+	if r.mayRestrictClients() && !r.exact && !strings.HasSuffix(r.path, "/") && slices.ContainsFunc(chosen.published, isWider) {
 		t.warn(r.at, "An ingress compares whole segments of a path. Add each longer path that needs this protection to the rule.",
 			"the router %s protects %s and the paths below it, but unlike in Traefik not paths such as %[2]s.php", r.name, r.path)
 	}
 }
 
-// firstError returns the summary of the first error; "" if there is none.
+// firstError returns the summary of the model's first error, or "" if there is none.
 func (m *Model) firstError() (summary string) {
 	for _, d := range m.Diagnostics {
 		if d.Severity == config.SeverityError {

@@ -13,20 +13,20 @@ import (
 	"github.com/isonomia-mesh/isonomia/model/state"
 )
 
-// options are the labels of one router, service or middleware of Traefik, by the rest of their keys in lower case.
-type options map[string]string
+// traefikOptions holds the labels of one Traefik router, service or middleware, keyed by the lower-case part after its name.
+type traefikOptions map[string]string
 
-func (o options) isTrue(key string) bool {
-	value, _ := strconv.ParseBool(o[key]) // anything else is false
+func (o traefikOptions) isTrue(key string) bool {
+	value, _ := strconv.ParseBool(o[key]) // an invalid boolean counts as false
 	return value
 }
 
-func (o options) list(key string) []string {
+func (o traefikOptions) list(key string) []string {
 	return strings.Fields(strings.ReplaceAll(o[key], ",", " "))
 }
 
-// unknown returns the first key that is not known, or "". A known key that ends in a dot or a bracket stands for all keys below it.
-func (o options) unknown(known ...string) string {
+// firstUnknownKey returns the first key that is not in known, or "". A known key that ends in "." or "[" matches all keys below it.
+func (o traefikOptions) firstUnknownKey(known ...string) string {
 	for _, key := range state.SortedKeys(o) {
 		covers := func(k string) bool {
 			isParent := strings.HasSuffix(k, ".") || strings.HasSuffix(k, "[")
@@ -39,31 +39,31 @@ func (o options) unknown(known ...string) string {
 	return ""
 }
 
-// traefikLabels is what the labels of one container tell Traefik 2 or 3.
+// traefikLabels is the Traefik 2 or 3 configuration in the labels of one container.
 type traefikLabels struct {
-	routers, services, middlewares map[string]options // for HTTP, by name
-	hasOtherRouters                bool               // for TCP or UDP
-	firstKeys                      map[string]string  // a label of each router as it is written, for the position of messages
-	misspelled                     string             // a label for which Traefik ignores the whole container
+	routers, services, middlewares map[string]traefikOptions // the HTTP definitions, by name
+	hasOtherRouters                bool                      // there are TCP or UDP routers
+	firstKeys                      map[string]string         // one label key of each router as written, to give messages a source position
+	misspelled                     string                    // a malformed label, which would make Traefik ignore the whole container
 }
 
-var httpLabel = pattern(`(?i)^traefik\.http\.(routers|services|middlewares|serverstransports)\.[^.]+\..`)
+var traefikHTTPLabelPattern = lazyRegexp(`(?i)^traefik\.http\.(routers|services|middlewares|serverstransports)\.[^.]+\..`)
 
 func (l traefikLabels) hasRouters() bool { return len(l.routers) > 0 || l.hasOtherRouters }
 
-// readTraefikLabels returns nothing for a container that Traefik is told to ignore.
+// readTraefikLabels parses a service's Traefik labels. It returns the zero value if traefik.enable is false.
 func readTraefikLabels(s *types.ServiceConfig) traefikLabels {
 	all := types.Labels{}
 	maps.Copy(all, s.Labels)
 	maps.Copy(all, cmp.Or(s.Deploy, &types.DeployConfig{}).Labels)
-	l := traefikLabels{routers: map[string]options{}, services: map[string]options{}, middlewares: map[string]options{}, firstKeys: map[string]string{}}
-	sections := map[string]map[string]options{"traefik.http.routers": l.routers, "traefik.http.services": l.services, "traefik.http.middlewares": l.middlewares}
+	l := traefikLabels{routers: map[string]traefikOptions{}, services: map[string]traefikOptions{}, middlewares: map[string]traefikOptions{}, firstKeys: map[string]string{}}
+	sections := map[string]map[string]traefikOptions{"traefik.http.routers": l.routers, "traefik.http.services": l.services, "traefik.http.middlewares": l.middlewares}
 	for _, written := range state.SortedKeys(all) {
 		key, value := strings.TrimSpace(written), strings.TrimSpace(all[written])
 		if enabled, _ := strconv.ParseBool(value); strings.EqualFold(key, "traefik.enable") && !enabled {
 			return traefikLabels{}
 		}
-		if strings.HasPrefix(strings.ToLower(key), "traefik.http.") && !httpLabel().MatchString(key) {
+		if strings.HasPrefix(strings.ToLower(key), "traefik.http.") && !traefikHTTPLabelPattern().MatchString(key) {
 			l.misspelled = written
 		}
 		parts := strings.SplitN(key, ".", 5)
@@ -74,7 +74,7 @@ func readTraefikLabels(s *types.ServiceConfig) traefikLabels {
 		l.hasOtherRouters = l.hasOtherRouters || section == "traefik.tcp.routers" || section == "traefik.udp.routers"
 		if named := sections[section]; named != nil {
 			if named[name] == nil {
-				named[name] = options{}
+				named[name] = traefikOptions{}
 			}
 			named[name][option] = value
 		}
@@ -85,88 +85,88 @@ func readTraefikLabels(s *types.ServiceConfig) traefikLabels {
 	return l
 }
 
-// router is a router of Traefik in the terms of an ingress.
-type router struct {
+// traefikRouter is a Traefik router, converted to the settings of an ingress.
+type traefikRouter struct {
 	name     string
-	at       place
-	owner    *service // has the labels
-	matches  []match
+	at       keyPath
+	owner    *service // the service whose labels define the router
+	matches  []requestMatch
 	priority int
-	problem  string // why it cannot be published; "" if it can
+	problem  string // why the router cannot be published, or empty if it can
 
-	secure       bool // it takes HTTPS
-	onlyHTTP     bool // its entry points rule HTTPS out
-	redirects    bool // to HTTPS
-	hasResolver  bool // of certificates
-	backend      servicePort
-	stripped     []string       // prefixes
-	values       map[string]any // settings of an ingress
-	portIsAGuess bool
+	acceptsHTTPS     bool // the router accepts HTTPS
+	onlyHTTP         bool // the router's entry points accept only plain HTTP
+	redirects        bool // the router redirects to HTTPS
+	hasResolver      bool // the router names a certificate resolver
+	backend          servicePort
+	strippedPrefixes []string       // the path prefixes that a stripprefix middleware removes
+	values           map[string]any // the equivalent ingress settings, by key
+	portIsAGuess     bool
 }
 
-func (r *router) refuse(format string, args ...any) {
+func (r *traefikRouter) markUnpublishable(format string, args ...any) {
 	r.problem = cmp.Or(r.problem, fmt.Sprintf(format, args...))
 }
 
-// restricts reports whether the router keeps some clients out, or may do so.
-func (r *router) restricts() bool {
+// mayRestrictClients reports whether the router has an allow list or a login, or might have one because it was not understood.
+func (r *traefikRouter) mayRestrictClients() bool {
 	return r.problem != "" || r.values[keyAllow] != nil || r.values[keyForwardAuth] != nil
 }
 
-// Entry points are defined outside the labels. One with another name than these may listen on a private address.
+// The usual names of public Traefik entry points. Labels do not define entry points, so one with another name might be private.
 var (
-	httpEntryPoint  = pattern(`(?i)^(web|http|(web[-_]?)?insecure)([-_](ext|external|public))?$`)
-	httpsEntryPoint = pattern(`(?i)^(https|ssl|tls|(web[-_]?)?secured?)([-_](ext|external|public))?$`)
+	httpEntryPointPattern  = lazyRegexp(`(?i)^(web|http|(web[-_]?)?insecure)([-_](ext|external|public))?$`)
+	httpsEntryPointPattern = lazyRegexp(`(?i)^(https|ssl|tls|(web[-_]?)?secured?)([-_](ext|external|public))?$`)
 )
 
-func (t *translator) readRouter(s *service, name string) *router {
+func (t *translator) readRouter(s *service, name string) *traefikRouter {
 	o := s.traefik.routers[name]
-	r := &router{name: name, owner: s, at: t.either(s, "labels", "deploy", "labels").in(s.traefik.firstKeys[name]), values: map[string]any{}}
+	r := &traefikRouter{name: name, owner: s, at: t.eitherKey(s, "labels", "deploy", "labels").in(s.traefik.firstKeys[name]), values: map[string]any{}}
 	if o["rule"] == "" {
-		r.refuse("it has no rule")
+		r.markUnpublishable("it has no rule")
 		return r
 	}
 	r.matches, r.problem = readTraefikRule(o["rule"])
-	given, _ := strconv.Atoi(o["priority"]) // 0 asks for the default
+	given, _ := strconv.Atoi(o["priority"]) // 0 selects the default priority, which is the rule's length
 	r.priority = cmp.Or(given, len(o["rule"]))
 	r.readEntryPoints(o)
-	if key := o.unknown("rule", "rulesyntax", "priority", "entrypoints", "service", "middlewares", "tls", "tls.certresolver", "tls.options", "tls.domains[", "observability."); key != "" {
-		r.refuse("an ingress has nothing like its option %s", key)
+	if key := o.firstUnknownKey("rule", "rulesyntax", "priority", "entrypoints", "service", "middlewares", "tls", "tls.certresolver", "tls.options", "tls.domains[", "observability."); key != "" {
+		r.markUnpublishable("an ingress has nothing like its option %s", key)
 	}
 	if name := o["tls.options"]; name != "" && name != "default" {
-		r.refuse("its TLS options %s are defined elsewhere, and may ask for client certificates", name)
+		r.markUnpublishable("its TLS options %s are defined elsewhere, and may ask for client certificates", name)
 	}
 	if s.traefik.misspelled != "" {
-		r.refuse("Traefik has no label %s, which may be meant to protect it", s.traefik.misspelled)
+		r.markUnpublishable("Traefik has no label %s, which may be meant to protect it", s.traefik.misspelled)
 	}
 	if len(s.LabelFiles) > 0 {
-		r.refuse("label_file is not read, and may add a middleware")
+		r.markUnpublishable("label_file is not read, and may add a middleware")
 	}
 	for _, middleware := range o.list("middlewares") {
 		t.readMiddleware(r, middleware)
 	}
 	t.readBackend(r, o["service"])
 	if t.variables.token.MatchString(fmt.Sprint(o["rule"], r.values)) {
-		r.refuse("its labels contain a password, which an ingress cannot keep secret")
+		r.markUnpublishable("its labels contain a password, which an ingress cannot keep secret")
 	}
 	return r
 }
 
-func (r *router) readEntryPoints(o options) {
+func (r *traefikRouter) readEntryPoints(o traefikOptions) {
 	names := o.list("entrypoints")
-	hasHTTP, hasHTTPS := slices.ContainsFunc(names, httpEntryPoint().MatchString), slices.ContainsFunc(names, httpsEntryPoint().MatchString)
+	hasHTTP, hasHTTPS := slices.ContainsFunc(names, httpEntryPointPattern().MatchString), slices.ContainsFunc(names, httpsEntryPointPattern().MatchString)
 	if len(names) > 0 && !hasHTTP && !hasHTTPS {
-		r.refuse("its entry point %s may not be meant for the public", names[0])
+		r.markUnpublishable("its entry point %s may not be meant for the public", names[0])
 	}
 	hasTLSOptions := slices.ContainsFunc(state.SortedKeys(o), func(key string) bool { return strings.HasPrefix(key, "tls.") })
 	r.hasResolver = o["tls.certresolver"] != ""
-	r.secure = hasHTTPS || hasTLSOptions || o.isTrue("tls")
-	r.onlyHTTP = hasHTTP && !r.secure
+	r.acceptsHTTPS = hasHTTPS || hasTLSOptions || o.isTrue("tls")
+	r.onlyHTTP = hasHTTP && !r.acceptsHTTPS
 }
 
-// definition returns a service or a middleware, which the labels of any container can define. count is the number of
-// containers that define it. found is nil if their definitions differ.
-func (t *translator) definition(reference string, section func(traefikLabels) map[string]options) (found options, owner *service, count int) {
+// findTraefikDefinition looks up a Traefik service or middleware in the labels of all containers. count is the number of containers that define it.
+// found is nil if their definitions differ.
+func (t *translator) findTraefikDefinition(reference string, section func(traefikLabels) map[string]traefikOptions) (found traefikOptions, owner *service, count int) {
 	name := strings.TrimSuffix(strings.TrimSuffix(reference, "@docker"), "@swarm")
 	for _, s := range t.services {
 		o := section(s.traefik)[name]
@@ -182,38 +182,38 @@ func (t *translator) definition(reference string, section func(traefikLabels) ma
 }
 
 // readBackend finds the container and the port that get the requests of a router.
-func (t *translator) readBackend(r *router, reference string) {
+func (t *translator) readBackend(r *traefikRouter, reference string) {
 	own := r.owner.traefik.services
 	if reference == "" && len(own) > 1 {
-		r.refuse("it does not say which of several services gets the requests")
+		r.markUnpublishable("it does not say which of several services gets the requests")
 		return
 	}
 	if reference == "" && len(own) == 1 {
 		reference = state.SortedKeys(own)[0]
 	}
-	var o options
+	var o traefikOptions
 	target := r.owner
 	if reference != "" {
 		var count int
-		if o, target, count = t.definition(reference, func(l traefikLabels) map[string]options { return l.services }); count != 1 {
-			r.refuse("its service %s is not defined by the labels of exactly one container", reference)
+		if o, target, count = t.findTraefikDefinition(reference, func(l traefikLabels) map[string]traefikOptions { return l.services }); count != 1 {
+			r.markUnpublishable("its service %s is not defined by the labels of exactly one container", reference)
 			return
 		}
 	}
 	if target.isJob {
-		r.refuse("%s is a job", target.Name)
+		r.markUnpublishable("%s is a job", target.Name)
 	}
 	r.readLoadBalancer(o)
 	r.backend = servicePort{target.name, r.readPort(o, target)}
 }
 
-func (r *router) readLoadBalancer(o options) {
+func (r *traefikRouter) readLoadBalancer(o traefikOptions) {
 	const passHost, sticky = "loadbalancer.passhostheader", "loadbalancer.sticky.cookie"
-	if key := o.unknown("loadbalancer.server.port", "loadbalancer.server.scheme", passHost, sticky+".", "loadbalancer.healthcheck.", "loadbalancer.responseforwarding."); key != "" {
-		r.refuse("an ingress has nothing like the option %s of its service", key)
+	if key := o.firstUnknownKey("loadbalancer.server.port", "loadbalancer.server.scheme", passHost, sticky+".", "loadbalancer.healthcheck.", "loadbalancer.responseforwarding."); key != "" {
+		r.markUnpublishable("an ingress has nothing like the option %s of its service", key)
 	}
 	if o[passHost] != "" && !o.isTrue(passHost) {
-		r.refuse("an ingress always passes the Host header on")
+		r.markUnpublishable("an ingress always passes the Host header on")
 	}
 	if o.isTrue(sticky) || slices.ContainsFunc(state.SortedKeys(o), func(key string) bool { return strings.HasPrefix(key, sticky+".") }) {
 		r.values["affinity"] = "cookie"
@@ -223,17 +223,17 @@ func (r *router) readLoadBalancer(o options) {
 	case "https", "h2c":
 		r.values["protocol"] = scheme
 	default:
-		r.refuse("an ingress does not speak %s", scheme)
+		r.markUnpublishable("an ingress does not speak %s", scheme)
 	}
 }
 
-// readPort returns the port of the labels, or as in Traefik the lowest that the container exposes.
-func (r *router) readPort(o options, target *service) int {
+// readPort returns the backend port that the labels set, or else, as in Traefik, the lowest port that the container exposes.
+func (r *traefikRouter) readPort(o traefikOptions, target *service) int {
 	const usual = 80
 	if text, isGiven := o["loadbalancer.server.port"]; isGiven {
 		port, err := strconv.ParseUint(text, 10, 16)
 		if err != nil || port == 0 {
-			r.refuse("%q is not a port", text)
+			r.markUnpublishable("%q is not a port", text)
 		}
 		return int(port)
 	}
@@ -242,11 +242,11 @@ func (r *router) readPort(o options, target *service) int {
 	for _, p := range target.Ports {
 		exposed = append(exposed, fmt.Sprintf("%d/%s", p.Target, p.Protocol))
 	}
-	if ports := numbers(slices.DeleteFunc(exposed, func(port string) bool { return strings.HasSuffix(port, "/udp") })); len(ports) > 0 {
+	if ports := portNumbers(slices.DeleteFunc(exposed, func(port string) bool { return strings.HasSuffix(port, "/udp") })); len(ports) > 0 {
 		return slices.Min(ports)
 	}
 	if target.imageIsKnown {
-		r.refuse("neither the labels nor the image of %s name a port", target.Name)
+		r.markUnpublishable("neither the labels nor the image of %s name a port", target.Name)
 	}
 	return usual
 }

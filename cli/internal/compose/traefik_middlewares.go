@@ -11,7 +11,7 @@ import (
 	"github.com/isonomia-mesh/isonomia/model/state"
 )
 
-// Settings of an ingress.
+// Keys of ingress settings.
 const (
 	keyAllow          = "allow"
 	keyForwardAuth    = "forward_auth"
@@ -19,28 +19,28 @@ const (
 	keyRequestHeaders = "request_headers"
 )
 
-// readMiddleware adds a middleware to the settings of a router. Whatever is not understood may be a login, and refuses the router.
-func (t *translator) readMiddleware(r *router, name string) {
-	all, _, _ := t.definition(name, func(l traefikLabels) map[string]options { return l.middlewares })
+// readMiddleware adds a Traefik middleware to a router's settings. An unknown middleware might be a login, so the router is then not published.
+func (t *translator) readMiddleware(r *traefikRouter, name string) {
+	all, _, _ := t.findTraefikDefinition(name, func(l traefikLabels) map[string]traefikOptions { return l.middlewares })
 	if all == nil {
-		r.refuse("the labels of this project do not define its middleware %s, which may be a login", name)
+		r.markUnpublishable("the labels of this project do not define its middleware %s, which may be a login", name)
 		return
 	}
 	kind, _, _ := strings.Cut(state.SortedKeys(all)[0], ".")
-	o := options{}
+	o := traefikOptions{}
 	for key, value := range all {
 		o[strings.TrimPrefix(key, kind+".")] = value
 	}
 	understood := false
 	switch kind {
 	case "redirectscheme":
-		understood = o.unknown("scheme", "permanent", "port") == "" && o["scheme"] == "https" && cmp.Or(o["port"], "443") == "443"
+		understood = o.firstUnknownKey("scheme", "permanent", "port") == "" && o["scheme"] == "https" && cmp.Or(o["port"], "443") == "443"
 		r.redirects = r.redirects || understood
 	case "stripprefix":
-		understood = o.unknown("prefixes", "forceslash") == "" && r.stripped == nil
-		r.stripped = o.list("prefixes")
+		understood = o.firstUnknownKey("prefixes", "forceslash") == "" && r.strippedPrefixes == nil
+		r.strippedPrefixes = o.list("prefixes")
 	case "compress":
-		understood = o.unknown(kind, "excludedcontenttypes", "includedcontenttypes", "minresponsebodybytes", "encodings", "defaultencoding") == ""
+		understood = o.firstUnknownKey(kind, "excludedcontenttypes", "includedcontenttypes", "minresponsebodybytes", "encodings", "defaultencoding") == ""
 		r.values["compress"] = o[kind] != "false"
 	case "ipallowlist", "ipwhitelist":
 		understood = r.readAllowList(o)
@@ -51,14 +51,14 @@ func (t *translator) readMiddleware(r *router, name string) {
 	case "forwardauth":
 		understood = t.readForwardAuth(r, o)
 	case "basicauth", "digestauth":
-		r.refuse("its middleware %s has only the hashes of passwords, and basic_auth of an ingress needs the passwords", name)
+		r.markUnpublishable("its middleware %s has only the hashes of passwords, and basic_auth of an ingress needs the passwords", name)
 	}
 	if !understood {
-		r.refuse("an ingress cannot do what its middleware %s (%s) does", name, kind)
+		r.markUnpublishable("an ingress cannot do what its middleware %s (%s) does", name, kind)
 	}
 }
 
-func (r *router) readAllowList(o options) (understood bool) {
+func (r *traefikRouter) readAllowList(o traefikOptions) (understood bool) {
 	ranges := o.list("sourcerange")
 	for _, text := range ranges {
 		_, notNetwork := netip.ParsePrefix(text)
@@ -68,35 +68,36 @@ func (r *router) readAllowList(o options) (understood bool) {
 	}
 	isFirst := r.values[keyAllow] == nil
 	r.values[keyAllow] = ranges
-	return isFirst && len(ranges) > 0 && o.unknown("sourcerange", "rejectstatuscode") == ""
+	return isFirst && len(ranges) > 0 && o.firstUnknownKey("sourcerange", "rejectstatuscode") == ""
 }
 
-func (r *router) readBuffering(o options) (understood bool) {
+func (r *traefikRouter) readBuffering(o traefikOptions) (understood bool) {
 	limit, err := strconv.ParseUint(cmp.Or(o["maxrequestbodybytes"], "0"), 10, 48)
 	if limit > 0 {
-		r.values["max_body"] = expression(strconv.Quote(strconv.FormatUint(limit, 10))) // the model wants a string
+		r.values["max_body"] = hclExpression(strconv.Quote(strconv.FormatUint(limit, 10))) // the model expects max_body as a string
 	}
-	return err == nil && o.unknown("maxrequestbodybytes", "memrequestbodybytes", "memresponsebodybytes") == ""
+	return err == nil && o.firstUnknownKey("maxrequestbodybytes", "memrequestbodybytes", "memresponsebodybytes") == ""
 }
 
-// readForwardAuth understands a login server of this project. That server must see the request as the client sent it.
-func (t *translator) readForwardAuth(r *router, o options) (understood bool) {
+// readForwardAuth translates a forwardauth middleware. It supports only a login server in this project, and only if no earlier middleware has changed
+// the request.
+func (t *translator) readForwardAuth(r *traefikRouter, o traefikOptions) (understood bool) {
 	address, err := url.Parse(o["address"])
 	if err != nil || address.Scheme != "http" || address.User != nil || address.RawQuery != "" {
 		return false
 	}
 	server, port := t.byName[address.Hostname()], cmp.Or(address.Port(), "80")
-	if server == nil || server.isJob || r.values[keyForwardAuth] != nil || r.stripped != nil || r.values[keyRequestHeaders] != nil {
+	if server == nil || server.isJob || r.values[keyForwardAuth] != nil || r.strippedPrefixes != nil || r.values[keyRequestHeaders] != nil {
 		return false
 	}
 	r.values[keyForwardAuth] = server.Name + ":" + port + cmp.Or(address.EscapedPath(), "/")
 	if names := o.list("authresponseheaders"); len(names) > 0 {
 		r.values["forward_auth_headers"] = names
 	}
-	return o.unknown("address", "trustforwardheader", "authresponseheaders", "maxresponsebodysize") == ""
+	return o.firstUnknownKey("address", "trustforwardheader", "authresponseheaders", "maxresponsebodysize") == ""
 }
 
-// Options of the middleware headers that set one header of a response: to a fixed value if they are true, or to their own value.
+// Options of Traefik's headers middleware that set one response header: to a fixed value if the option is true, or to the option's value.
 var (
 	fixedHeaders = map[string][2]string{
 		"framedeny":          {"x-frame-options", "DENY"},
@@ -114,7 +115,7 @@ var (
 	}
 )
 
-func (r *router) readHeaders(o options) (understood bool) {
+func (r *traefikRouter) readHeaders(o traefikOptions) (understood bool) {
 	known := []string{"customrequestheaders.", "customresponseheaders.", "stsseconds", "stsincludesubdomains", "stspreload", "forcestsheader", "sslredirect", "sslproxyheaders."}
 	for option, header := range fixedHeaders {
 		if known = append(known, option); o.isTrue(option) {
@@ -137,10 +138,10 @@ func (r *router) readHeaders(o options) (understood bool) {
 		}
 	}
 	r.redirects = r.redirects || o.isTrue("sslredirect")
-	return o.unknown(known...) == ""
+	return o.firstUnknownKey(known...) == ""
 }
 
-func strictTransportSecurity(o options) string {
+func strictTransportSecurity(o traefikOptions) string {
 	if cmp.Or(o["stsseconds"], "0") == "0" {
 		return ""
 	}
@@ -154,8 +155,8 @@ func strictTransportSecurity(o options) string {
 	return value
 }
 
-func (r *router) setHeader(setting, name, value string) {
-	if name == "connection" || name == "upgrade" { // meant for WebSockets, which an ingress passes on by itself
+func (r *traefikRouter) setHeader(setting, name, value string) {
+	if name == "connection" || name == "upgrade" { // these headers are for WebSockets, which an ingress forwards anyway
 		return
 	}
 	headers := map[string]any{name: value}

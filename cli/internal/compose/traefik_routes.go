@@ -9,54 +9,54 @@ import (
 	"strings"
 )
 
-// route is one host and path of a router.
-type route struct {
-	match
-	*router
-	withheld string // why it is not published, although its router has no problem
+// traefikRoute is one combination of host and path that a Traefik router matches.
+type traefikRoute struct {
+	requestMatch
+	*traefikRouter
+	withheld string // why this route is not published, although its router is valid
 }
 
-func (r route) isRefused() bool { return r.problem != "" || r.withheld != "" }
+func (r traefikRoute) isRefused() bool { return r.problem != "" || r.withheld != "" }
 
-func (r route) String() string { return r.host + strings.TrimSuffix(r.path, "/") }
+func (r traefikRoute) String() string { return r.host + strings.TrimSuffix(r.path, "/") }
 
-// prefix is the path as an ingress has it, for which /api/ and /api are the same prefix.
-func (r route) prefix() string {
+// prefix returns the route's path in the form of an ingress, which treats /api/ and /api as the same prefix.
+func (r traefikRoute) prefix() string {
 	if r.exact {
 		return r.path
 	}
 	return cmp.Or(strings.TrimSuffix(r.path, "/"), "/")
 }
 
-func (r route) hasSamePrefix(other route) bool {
+func (r traefikRoute) hasSamePrefix(other traefikRoute) bool {
 	return r.prefix() == other.prefix() && r.exact == other.exact
 }
 
-// outranks reports whether Traefik would prefer r for a request that both match. It keeps HTTP and HTTPS apart.
-func (r route) outranks(other route) bool {
-	return r.priority > other.priority && (!r.onlyHTTP || !other.secure)
+// outranks reports whether Traefik would prefer r to other for a request that both match. An HTTP router never outranks an HTTPS router.
+func (r traefikRoute) outranks(other traefikRoute) bool {
+	return r.priority > other.priority && (!r.onlyHTTP || !other.acceptsHTTPS)
 }
 
-func (r route) doesTheSameAs(other route) bool {
-	return r.backend == other.backend && slices.Equal(r.stripped, other.stripped) && reflect.DeepEqual(r.values, other.values)
+func (r traefikRoute) hasSameEffect(other traefikRoute) bool {
+	return r.backend == other.backend && slices.Equal(r.strippedPrefixes, other.strippedPrefixes) && reflect.DeepEqual(r.values, other.values)
 }
 
-// hostRoutes is what becomes of the routes of one host.
+// hostRoutes lists which Traefik routes of one host are published, and which are withheld.
 type hostRoutes struct {
-	tls                 string // as in an ingress
-	published, withheld []route
+	tls                 string // the tls setting of the host's ingress
+	published, withheld []traefikRoute
 }
 
 // chooseRoutes decides which of the routes that match a host are published. An ingress has one set of paths for HTTP and HTTPS, and
 // prefers the longest path, whereas Traefik has two sets and goes by priority.
-func chooseRoutes(host string, all []route) hostRoutes {
-	out := hostRoutes{tls: tlsFor(host, all)}
+func chooseRoutes(host string, all []traefikRoute) hostRoutes {
+	out := hostRoutes{tls: chooseTLSMode(host, all)}
 	all = out.withoutHTTPRoutes(host, all)
-	for again := true; again; { // a route that is withheld is an obstacle to wider ones
+	for again := true; again; { // repeat, because withholding one route can force a wider route to be withheld too
 		again = false
 		for i, r := range all {
 			if !r.isRefused() {
-				all[i].withheld = obstacle(r, all)
+				all[i].withheld = reasonToWithhold(r, all)
 				again = again || all[i].isRefused()
 			}
 		}
@@ -73,37 +73,37 @@ func chooseRoutes(host string, all []route) hostRoutes {
 	return out
 }
 
-var privateHost = pattern(`^[^.]+$|\.(localhost|local|lan|home|internal|test|home\.arpa)$`)
+var privateHostPattern = lazyRegexp(`^[^.]+$|\.(localhost|local|lan|home|internal|test|home\.arpa)$`)
 
-func isAddress(host string) bool {
+func isIPAddress(host string) bool {
 	_, err := netip.ParseAddr(host)
 	return err == nil
 }
 
-func tlsFor(host string, all []route) string {
+func chooseTLSMode(host string, all []traefikRoute) string {
 	switch {
-	case isAddress(host) || !slices.ContainsFunc(all, func(r route) bool { return r.secure && r.host == host || r.redirects }):
+	case isIPAddress(host) || !slices.ContainsFunc(all, func(r traefikRoute) bool { return r.acceptsHTTPS && r.host == host || r.redirects }):
 		return "off"
-	case privateHost().MatchString(host) && !slices.ContainsFunc(all, func(r route) bool { return r.hasResolver }):
+	case privateHostPattern().MatchString(host) && !slices.ContainsFunc(all, func(r traefikRoute) bool { return r.hasResolver }):
 		return "local"
 	}
 	return "auto"
 }
 
-// withoutHTTPRoutes drops what the ingress's own redirect to HTTPS replaces.
-func (h *hostRoutes) withoutHTTPRoutes(host string, all []route) (rest []route) {
-	secure := slices.DeleteFunc(slices.Clone(all), func(r route) bool { return !r.secure || r.host != host })
+// withoutHTTPRoutes removes the plain HTTP routes that the ingress's own redirect to HTTPS replaces.
+func (h *hostRoutes) withoutHTTPRoutes(host string, all []traefikRoute) (rest []traefikRoute) {
+	secure := slices.DeleteFunc(slices.Clone(all), func(r traefikRoute) bool { return !r.acceptsHTTPS || r.host != host })
 	for _, r := range all {
 		switch hasTwin := slices.ContainsFunc(secure, r.hasSamePrefix); {
-		case r.secure:
+		case r.acceptsHTTPS:
 			rest = append(rest, r)
 		case r.onlyHTTP && r.redirects && (len(secure) > 0 || r.host != host):
-		case hasTwin && (r.onlyHTTP || !r.restricts()):
+		case hasTwin && (r.onlyHTTP || !r.mayRestrictClients()):
 		case !r.onlyHTTP || len(secure) == 0:
 			rest = append(rest, r)
-		default: // an entry point may redirect all HTTP, and then this route was never public
+		default: // Traefik's entry point may redirect all HTTP, in which case this route was never public
 			r.withheld = "it is only for HTTP, and an ingress redirects all of " + host + " to HTTPS"
-			if r.restricts() {
+			if r.mayRestrictClients() {
 				rest = append(rest, r)
 			} else {
 				h.withheld = append(h.withheld, r)
@@ -113,21 +113,21 @@ func (h *hostRoutes) withoutHTTPRoutes(host string, all []route) (rest []route) 
 	return rest
 }
 
-// obstacle returns why a route that an ingress can express must not be published; "" if it may be.
-func obstacle(r route, all []route) string {
-	if r.secure && isAddress(r.host) {
+// reasonToWithhold returns why a route must not be published although an ingress can express it, or "" if it may be published.
+func reasonToWithhold(r traefikRoute, all []traefikRoute) string {
+	if r.acceptsHTTPS && isIPAddress(r.host) {
 		return "HTTPS needs a DNS name"
 	}
 	for _, other := range all {
-		isWider, isNarrower := other.hasPathsOf(r.match), r.hasPathsOf(other.match)
+		isWider, isNarrower := other.includesPathsOf(r.requestMatch), r.includesPathsOf(other.requestMatch)
 		switch {
-		case other.router == r.router && !other.isRefused():
-		case other.isRefused() && isWider && (r.outranks(other) || other.onlyHTTP && r.secure):
+		case other.traefikRouter == r.traefikRouter && !other.isRefused():
+		case other.isRefused() && isWider && (r.outranks(other) || other.onlyHTTP && r.acceptsHTTPS):
 		case other.isRefused() && (isWider || isNarrower):
 			return "it would also answer requests of the router " + other.name + ", which is not published"
-		case r.hasSamePrefix(other) && r.path != other.path && !r.doesTheSameAs(other):
+		case r.hasSamePrefix(other) && r.path != other.path && !r.hasSameEffect(other):
 			return "an ingress cannot tell its path from that of the router " + other.name
-		case r.hasSamePath(other.match) && r.priority == other.priority && !r.doesTheSameAs(other):
+		case r.hasSamePath(other.requestMatch) && r.priority == other.priority && !r.hasSameEffect(other):
 			return "the router " + other.name + " has the same host, path and priority"
 		}
 	}
@@ -138,19 +138,20 @@ func obstacle(r route, all []route) string {
 }
 
 // isShadowed reports whether Traefik would give all requests of a route to another router.
-func isShadowed(r route, all []route) bool {
-	return slices.ContainsFunc(all, func(other route) bool { return other.outranks(r) && other.hasPathsOf(r.match) })
+func isShadowed(r traefikRoute, all []traefikRoute) bool {
+	return slices.ContainsFunc(all, func(other traefikRoute) bool { return other.outranks(r) && other.includesPathsOf(r.requestMatch) })
 }
 
-// stripsItsPrefix follows Traefik, which strips the first prefix that a request has. ok is false if that is not the route's own.
-func (r route) stripsItsPrefix() (strips, ok bool) {
-	for _, prefix := range r.stripped {
-		switch other := (match{path: prefix}); {
+// stripsItsPrefix reports whether the route strips its own path. Like Traefik, it uses the first matching prefix; ok is false if that prefix differs
+// from the route's path, which an ingress cannot express.
+func (r traefikRoute) stripsItsPrefix() (strips, ok bool) {
+	for _, prefix := range r.strippedPrefixes {
+		switch other := (requestMatch{path: prefix}); {
 		case prefix == "/":
 			return false, true
 		case strings.TrimSuffix(prefix, "/") == strings.TrimSuffix(r.path, "/"):
 			return true, true
-		case other.hasPathsOf(r.match) || r.hasPathsOf(other):
+		case other.includesPathsOf(r.requestMatch) || r.includesPathsOf(other):
 			return false, false
 		}
 	}
@@ -158,7 +159,7 @@ func (r route) stripsItsPrefix() (strips, ok bool) {
 }
 
 // settingsOf returns the ingress settings of a published route.
-func (h *hostRoutes) settingsOf(r route) map[string]any {
+func (h *hostRoutes) settingsOf(r traefikRoute) map[string]any {
 	values := maps.Clone(r.values)
 	if strips, _ := r.stripsItsPrefix(); strips {
 		values["strip_prefix"] = true
@@ -167,14 +168,14 @@ func (h *hostRoutes) settingsOf(r route) map[string]any {
 		values["exact"] = true
 	}
 	for _, outer := range h.published {
-		if !outer.hasSamePrefix(r) && outer.hasPathsOf(r.match) {
+		if !outer.hasSamePrefix(r) && outer.includesPathsOf(r.requestMatch) {
 			undoInheritance(values, outer.values)
 		}
 	}
 	return values
 }
 
-// undoInheritance is needed because the path of an ingress inherits from a wider path, and a router inherits nothing.
+// undoInheritance resets the settings that an ingress path would inherit from the wider path outer, because Traefik routers inherit nothing.
 func undoInheritance(values, outer map[string]any) {
 	defaults := map[string]any{keyAllow: []string{"all"}, keyForwardAuth: "off", "compress": false, "protocol": "http", "affinity": "off", "max_body": "unlimited"}
 	for key, value := range defaults {
@@ -185,7 +186,7 @@ func undoInheritance(values, outer map[string]any) {
 	inherited, _ := outer[keyRequestHeaders].(map[string]any)
 	headers := map[string]any{}
 	for name := range inherited {
-		if name != "host" && !strings.HasPrefix(name, "x-forwarded-") { // every service needs these
+		if name != "host" && !strings.HasPrefix(name, "x-forwarded-") { // keep these headers, which every service needs
 			headers[name] = ""
 		}
 	}

@@ -163,7 +163,7 @@ func FuzzTraefikRule(f *testing.F) {
 	f.Add("(Host(`a`) || Host(\"b\")) && PathPrefix(`/c`)")
 	f.Fuzz(func(t *testing.T, rule string) {
 		matches, problem := readTraefikRule(rule)
-		if problem == "" && (len(matches) == 0 || slices.ContainsFunc(matches, func(m match) bool { return m.host == "" || m.path[0] != '/' })) {
+		if problem == "" && (len(matches) == 0 || slices.ContainsFunc(matches, func(m requestMatch) bool { return m.host == "" || m.path[0] != '/' })) {
 			t.Error(matches)
 		}
 	})

@@ -18,41 +18,41 @@ import (
 	"github.com/isonomia-mesh/isonomia/node/api"
 )
 
-// ModelFile is the name of the model in the cluster.
+// ModelFile is the file name under which the cluster stores the generated HCL model.
 const ModelFile = api.ComposeModelFile
 
-// Model is a translated project. If Diagnostics has an error, nothing else is valid.
+// Model is the result of translating a Compose project. If Diagnostics has an error, no other field is valid.
 type Model struct {
-	Diagnostics config.Diagnostics // with positions in the project's Source
-	Source      state.Source       // has ModelFile
+	Diagnostics config.Diagnostics // their positions refer to the YAML files in Project.Source
+	Source      state.Source       // the generated HCL, in the file ModelFile
 	Config      *config.Model
-	Secrets     map[string]string        // the values to set, by name
-	KeepImages  map[string]time.Duration // as in client.Model
-	Data        map[string]Data          // by the service of a volume
-	Anonymous   []string                 // the volumes that have no name, as "PATH of SERVICE"
-	// KeptPackages is as in client.Model.KeepPackages.
+	Secrets     map[string]string        // the secrets to set in the cluster, by name
+	KeepImages  map[string]time.Duration // how long each service keeps its deployed image; see client.Model
+	Data        map[string]Data          // where existing data may be found, by the volume's service name
+	Anonymous   []string                 // the anonymous volumes, each as "PATH of SERVICE"
+	// KeptPackages lists the deployed packages that services reuse, in the format of client.Model.KeepPackages.
 	KeptPackages map[string]map[string]string
 	// KeptBuilds names the services that keep their image only because of Project.KeepsBuilds.
 	KeptBuilds []string
-	// Selected names the containers that the model takes from the files, if it leaves others as they are or leaves them out.
+	// Selected names the services that a partial deployment takes from the Compose files. It is empty if the whole project is deployed.
 	Selected []string
 
-	// These are by the Location of a package.
+	// Builds and Outside are keyed by a package's Location.
 	Builds  map[string]*Build
-	Outside map[string]string // the paths of those outside the project's directory
+	Outside map[string]string // the local paths of packages outside the project's directory
 
-	skips   map[string]func(rel string, isDir bool) bool // by directory
-	omitted []string                                     // what to write into ignore files to the same effect
-	project *Project
-	origins []place // of each line
+	skips       map[string]func(rel string, isDir bool) bool // for each package directory, which files are excluded
+	manualSteps []string                                     // manual steps that a user of the generated model must take; see Text
+	project     *Project
+	origins     []keyPath // the YAML key that each line of the model came from
 
-	usesLabels bool // Traefik's labels have added to the ingress
-	isParsed   bool // the model of the whole project is valid
+	usesLabels bool // at least one ingress entry came from Traefik's labels
+	isParsed   bool // the whole project's model was parsed without errors
 
-	directories map[string]*directory // the writable ones of the project, by the service of their volume
+	directories map[string]*writableDir // the project's writable directories, by their volume's service name
 
-	// These are for Stored.
-	paths       map[string]seenPath
+	// The remaining fields record the translation's inputs for Stored.
+	paths       map[string]recordedPath
 	builtTags   map[string]string
 	secretNames map[password]string
 	unapplied   []string
@@ -60,30 +60,30 @@ type Model struct {
 	tracked     *trackedFiles // nil unless FindEdits was called
 }
 
-// translator writes one Model.
+// translator holds the working state while one Model is generated from a Project.
 type translator struct {
 	*Model
-	report
-	variables *variables
-	text      strings.Builder
-	services  []*service
-	byName    map[string]*service // by the name in the Compose file
-	stores    map[string]*store   // by the name in the model
-	writable  []string            // the project's directories that a service may write to, sorted
-	hosts     map[string]string   // the owners of names in the model and of aliases
-	defaults  settings            // of x-isonomia
+	diagnosticReport
+	variables  *variableTracker
+	text       strings.Builder
+	services   []*service
+	byName     map[string]*service        // services, by their names in the Compose file
+	stores     map[string]*storageService // volumes and packages, by their names in the model
+	writable   []string                   // the project's directories that a service may write to, sorted
+	nameOwners map[string]string          // maps each service name and alias in use to its owner, to detect clashes
+	defaults   extensionMap               // the top-level x-isonomia settings
 
-	labelsError string            // why Traefik's labels gave an invalid model at the first try
-	volumeNames map[string]string // by the volume's label
+	labelsError string            // the error of a first attempt with Traefik's labels, which makes this attempt ignore them
+	volumeNames map[string]string // each volume's name in the model, by its display label
 }
 
-// Translate makes the model. images has what is known of the services' images, by their names in the model.
+// Translate generates the HCL model. images holds the configurations of the images that are known, by the service's name in the model.
 func (p *Project) Translate(images map[string]image.Config) *Model {
 	m := p.translate(images, "")
 	if !m.usesLabels || m.isParsed {
 		return m
 	}
-	// Docker runs a project whose labels Traefik refuses, so a mistake in the labels only keeps them from being applied.
+	// Docker still runs a project whose labels Traefik rejects, so retry without the labels instead of failing.
 	if without := p.translate(images, m.firstError()); without.isParsed {
 		return without
 	}
@@ -93,27 +93,27 @@ func (p *Project) Translate(images map[string]image.Config) *Model {
 func (p *Project) translate(images map[string]image.Config, labelsError string) *Model {
 	m := &Model{project: p, Secrets: map[string]string{}, Data: map[string]Data{}, KeepImages: map[string]time.Duration{},
 		Builds: map[string]*Build{}, Outside: map[string]string{}, skips: map[string]func(string, bool) bool{},
-		KeptPackages: map[string]map[string]string{}, paths: map[string]seenPath{}, builtTags: map[string]string{}, secretNames: map[password]string{}}
-	t := &translator{Model: m, report: report{p.docs, slices.Clone(p.diagnostics), slices.Clone(p.advice)}, variables: p.variables,
-		byName: map[string]*service{}, stores: map[string]*store{}, hosts: map[string]string{}, labelsError: labelsError}
+		KeptPackages: map[string]map[string]string{}, paths: map[string]recordedPath{}, builtTags: map[string]string{}, secretNames: map[password]string{}}
+	t := &translator{Model: m, diagnosticReport: diagnosticReport{p.docs, slices.Clone(p.diagnostics), slices.Clone(p.fileWarnings)}, variables: p.variables,
+		byName: map[string]*service{}, stores: map[string]*storageService{}, nameOwners: map[string]string{}, labelsError: labelsError}
 	if p.spec != nil {
-		t.write(images)
+		t.writeProject(images)
 	}
 	if !t.diagnostics.HasErrors() {
-		t.parse()
+		t.parseModel()
 	}
 	if m.isParsed = !t.diagnostics.HasErrors(); m.isParsed {
-		t.checkMirror()
+		t.warnOfUnusedMirror()
 	}
 	if !t.diagnostics.HasErrors() {
 		t.applySelection()
 	}
 	for _, d := range t.diagnostics {
-		d.Summary, d.Hint = p.variables.named(d.Summary), p.variables.named(d.Hint)
+		d.Summary, d.Hint = p.variables.tokensToNames(d.Summary), p.variables.tokensToNames(d.Hint)
 		m.Diagnostics = append(m.Diagnostics, d)
 	}
-	for _, summary := range t.report.advice {
-		m.warnings = append(m.warnings, warningID(p.variables.named(summary)))
+	for _, summary := range t.diagnosticReport.fileWarnings {
+		m.warnings = append(m.warnings, warningID(p.variables.tokensToNames(summary)))
 	}
 	slices.SortFunc(m.Diagnostics, func(a, b config.Diagnostic) int {
 		return cmp.Or(cmp.Compare(a.Subject.File, b.Subject.File), a.Subject.Line-b.Subject.Line, cmp.Compare(a.Summary, b.Summary))
@@ -121,61 +121,61 @@ func (p *Project) translate(images map[string]image.Config, labelsError string) 
 	return m
 }
 
-func (t *translator) write(images map[string]image.Config) {
+func (t *translator) writeProject(images map[string]image.Config) {
 	spec := t.project.spec
-	t.defaults = t.extension(nil, spec.Extensions, "copies", "mirror", "mirror_free", "strict", "backups", "secrets", "plain", "shared_paths", "path_owners", keyTraefikLabels)
+	t.defaults = t.parseExtension(nil, spec.Extensions, "copies", "mirror", "mirror_free", "strict", "backups", "secrets", "plain", "shared_paths", "path_owners", keyTraefikLabels)
 	for _, name := range state.SortedKeys(spec.Services) {
 		t.addService(new(spec.Services[name]), images)
 	}
-	t.backups(t.defaults) // checks its keys, even if there is no state
-	t.findWritable()
+	t.backupSettings(t.defaults) // validates the keys, even if no service has data
+	t.findWritableMounts()
 	t.nameVolumes()
-	for _, s := range t.services { // first, because one may need a port of another
+	for _, s := range t.services { // read all ingress entries first, because one service's entry may need another service's port
 		if !s.isJob {
-			t.readEntries(s)
+			t.readIngressEntries(s)
 		}
 	}
 	t.readTraefikRoutes()
 	if !t.project.FirstTranslation {
-		t.line(nil, api.TranslationMark)
+		t.writeLine(nil, api.TranslationMark)
 	}
 	if t.project.SecondCopy {
-		t.line(nil, api.SecondCopyMark)
+		t.writeLine(nil, api.SecondCopyMark)
 	}
 	if !t.project.IgnoresTraefik {
-		t.line(nil, traefikMark)
+		t.writeLine(nil, traefikMark)
 	}
-	t.set(place{"name"}, "system", modelName(t.plain(place{"name"}, spec.Name)))
+	t.set(keyPath{"name"}, "system", modelName(t.requireNoPassword(keyPath{"name"}, spec.Name)))
 	for _, s := range t.services {
-		t.service(s)
+		t.writeService(s)
 	}
 	for _, name := range state.SortedKeys(t.stores) {
-		t.store(t.stores[name])
+		t.writeStorageService(t.stores[name])
 	}
-	t.ingresses()
-	t.findDirectories()
-	t.keepDeployedOrder()
+	t.writeIngresses()
+	t.findWritableDirs()
+	t.omitNewStartIfUnready()
 }
 
-// takesEffect reports whether the model gets something that the first translation left out. If not, it warns.
-func (t *translator) takesEffect(at place, format string, args ...any) bool {
+// allowsNewerSetting reports whether to translate a setting that the first release ignored. Under FirstTranslation it warns, and returns false.
+func (t *translator) allowsNewerSetting(at keyPath, format string, args ...any) bool {
 	if t.project.FirstTranslation {
 		t.warn(at, "To get the current behaviour, upgrade all nodes, and then plan and deploy with --retranslate.", "as under the earlier release that first deployed this project, "+format, args...)
 	}
 	return !t.project.FirstTranslation
 }
 
-// parse checks the model as a node will.
-func (t *translator) parse() {
+// parseModel formats the generated text, and validates it as a node will.
+func (t *translator) parseModel() {
 	t.Source = state.Source{Files: map[string][]byte{ModelFile: syntax.Format([]byte(t.text.String()))}}
-	t.Source.Labels = t.labels()
+	t.Source.Labels = t.composeLabels()
 	parsed, diags := config.ParseKnown(t.Source)
 	for _, d := range diags {
-		d.Subject = t.origin(d.Subject.Line)
-		d.Summary = inYAML(d.Summary)
-		d.Hint = inYAML(d.Hint)
+		d.Subject = t.yamlPosition(d.Subject.Line)
+		d.Summary = switchesToYAML(d.Summary)
+		d.Hint = switchesToYAML(d.Hint)
 		for i, related := range d.Related {
-			d.Related[i] = t.origin(related.Line)
+			d.Related[i] = t.yamlPosition(related.Line)
 			d.Related[i].Note = related.Note
 		}
 		t.diagnostics = append(t.diagnostics, d)
@@ -183,7 +183,7 @@ func (t *translator) parse() {
 	t.Config = parsed
 }
 
-// Text returns the model, after a comment with what a deploy of the Compose file would do besides.
+// Text returns the HCL model, headed by a comment that lists the manual steps needed to deploy it instead of the Compose file.
 func (m *Model) Text() string {
 	steps := []string{"add state {} to each service for which the plan warns about the volumes of its image"}
 	for _, name := range state.SortedKeys(m.Secrets) {
@@ -195,17 +195,17 @@ func (m *Model) Text() string {
 	for _, location := range state.SortedKeys(m.Outside) {
 		steps = append(steps, fmt.Sprintf("copy %q to %q", m.Outside[location], location))
 	}
-	steps = append(steps, m.omitted...)
+	steps = append(steps, m.manualSteps...)
 	return "# To deploy this model instead of the Compose file, save it beside the Compose file, and:\n# - " + strings.Join(steps, "\n# - ") + "\n\n" + string(m.Source.Files[ModelFile])
 }
 
-var notInName = pattern(`[^a-z0-9]`)
+var invalidNameCharPattern = lazyRegexp(`[^a-z0-9]`)
 
-// modelName returns a name that a model allows. It depends on nothing else, because data are found by it.
+// modelName converts a Compose name to a valid model name. It must depend only on its argument, because volumes' data is looked up by that name.
 func modelName(name string) string {
-	out := strings.Trim(notInName().ReplaceAllString(strings.ToLower(name), "-"), "-")
+	out := strings.Trim(invalidNameCharPattern().ReplaceAllString(strings.ToLower(name), "-"), "-")
 	if out == "" || len(out) > state.MaxNameLength {
-		return withHash(out, name)
+		return withHashSuffix(out, name)
 	}
 	return out
 }
@@ -213,131 +213,131 @@ func modelName(name string) string {
 // ServiceName returns the name that a service of a Compose file has in the cluster.
 func ServiceName(written string) string { return modelName(written) }
 
-// SystemName returns the system of a project with the given name.
+// SystemName returns the name of the system that a Compose project with the given name deploys.
 func SystemName(project string) string {
 	return modelName(cmp.Or(loader.NormalizeProjectName(project), "default"))
 }
 
-func withHash(name, of string) string {
+func withHashSuffix(name, of string) string {
 	suffix := fmt.Sprintf("-%.4x", sha256.Sum256([]byte(of)))
 	return strings.TrimPrefix(name[:min(len(name), state.MaxNameLength-len(suffix))]+suffix, "-")
 }
 
-// reserve takes the name of a service of the model.
-func (t *translator) reserve(at place, name, owner string) {
-	if other := t.hosts[name]; other != "" && other != owner {
+// reserveName assigns a service name in the model to owner, and reports an error if another owner already has it.
+func (t *translator) reserveName(at keyPath, name, owner string) {
+	if other := t.nameOwners[name]; other != "" && other != owner {
 		t.fail(at, "Rename one of the two, so that their names differ.", "%s and %s would both be called %q", other, owner, name)
 		return
 	}
-	t.hosts[name] = owner
+	t.nameOwners[name] = owner
 }
 
-// expression is HCL, not text.
-type expression string
+// hclExpression is HCL source code, which is written to the model without quoting.
+type hclExpression string
 
-func (t *translator) line(at place, text string) {
+func (t *translator) writeLine(at keyPath, text string) {
 	t.text.WriteString(text + "\n")
 	t.origins = append(t.origins, at)
 }
 
-// block writes a block. An empty label is none.
-func (t *translator) block(at place, kind, label string, body func()) {
+// writeBlock writes an HCL block, whose content body writes. The label is omitted if it is empty.
+func (t *translator) writeBlock(at keyPath, kind, label string, body func()) {
 	if kind == "service" || kind == "ingress" {
-		t.line(at, "")
+		t.writeLine(at, "")
 	}
 	if label != "" {
-		kind += " " + t.value(at, label)
+		kind += " " + t.formatValue(at, label)
 	}
-	t.line(at, kind+" {")
+	t.writeLine(at, kind+" {")
 	body()
-	t.line(at, "}")
+	t.writeLine(at, "}")
 }
 
-func (t *translator) set(at place, name string, value any) {
-	t.line(at, name+" = "+t.value(at, value))
+func (t *translator) set(at keyPath, name string, value any) {
+	t.writeLine(at, name+" = "+t.formatValue(at, value))
 }
 
-// optional is set, unless the value is zero or empty.
-func (t *translator) optional(at place, name string, value any) {
-	if text := t.value(at, value); !slices.Contains([]string{`""`, `"0s"`, "0", "false", "[]", "{}", "null"}, text) {
-		t.set(at, name, expression(text))
+// setIfNonZero writes an attribute, unless its value is zero or empty.
+func (t *translator) setIfNonZero(at keyPath, name string, value any) {
+	if text := t.formatValue(at, value); !slices.Contains([]string{`""`, `"0s"`, "0", "false", "[]", "{}", "null"}, text) {
+		t.set(at, name, hclExpression(text))
 	}
 }
 
-// setMap writes a map with a line for each entry, unless it is empty.
-func setMap[V any](t *translator, at place, name string, entries map[string]V) {
+// setMap writes a map attribute with one line per entry. It writes nothing for an empty map.
+func setMap[V any](t *translator, at keyPath, name string, entries map[string]V) {
 	if len(entries) > 0 {
-		t.block(at, name+" =", "", func() {
+		t.writeBlock(at, name+" =", "", func() {
 			for _, key := range state.SortedKeys(entries) {
-				t.set(at.in(key), t.key(at, key), entries[key])
+				t.set(at.in(key), t.formatKey(at, key), entries[key])
 			}
 		})
 	}
 }
 
-var bareKey = pattern(`^[A-Z][A-Z0-9_]*$`) // no keyword looks like this
+var bareKeyPattern = lazyRegexp(`^[A-Z][A-Z0-9_]*$`) // no HCL keyword matches, so such keys need no quotes
 
-func (t *translator) key(at place, key string) string {
-	if bareKey().MatchString(key) {
+func (t *translator) formatKey(at keyPath, key string) string {
+	if bareKeyPattern().MatchString(key) {
 		return key
 	}
-	return t.value(at, key)
+	return t.formatValue(at, key)
 }
 
-func (t *translator) value(at place, value any) string {
+func (t *translator) formatValue(at keyPath, value any) string {
 	var parts []string
 	switch v := value.(type) {
 	case nil:
 		return "null"
-	case expression, bool, int, int64, uint32, uint64, float32, float64:
+	case hclExpression, bool, int, int64, uint32, uint64, float32, float64:
 		return fmt.Sprint(v)
 	case map[string]any:
 		for _, key := range state.SortedKeys(v) {
-			parts = append(parts, t.key(at, key)+" = "+t.value(at, v[key]))
+			parts = append(parts, t.formatKey(at, key)+" = "+t.formatValue(at, v[key]))
 		}
 		return "{" + strings.Join(parts, ", ") + "}"
 	case []string:
 		for _, item := range v {
-			parts = append(parts, t.value(at, item))
+			parts = append(parts, t.formatValue(at, item))
 		}
 	case []any:
 		for _, item := range v {
-			parts = append(parts, t.value(at, item))
+			parts = append(parts, t.formatValue(at, item))
 		}
 	default:
-		return hcltext.Quote(t.plain(at, fmt.Sprint(v)))
+		return hcltext.Quote(t.requireNoPassword(at, fmt.Sprint(v)))
 	}
 	return "[" + strings.Join(parts, ", ") + "]"
 }
 
-// plain refuses a password in a text that everybody can read.
-func (t *translator) plain(at place, text string) string {
+// requireNoPassword returns text, and reports an error if it contains a password, because the setting cannot be kept secret.
+func (t *translator) requireNoPassword(at keyPath, text string) string {
 	if token := t.variables.token.FindString(text); token != "" {
-		name := t.variables.lookUp(token).name
+		name := t.variables.passwordForToken(token).name
 		t.fail(at, fmt.Sprintf("If the value is not a password, write %s: {plain: [%s]} at the top of the Compose file.", extensionKey, name),
 			"%s looks like a password, and cannot be kept secret in this setting", name)
 	}
 	return text
 }
 
-// withSecrets returns a string whose passwords are secrets.
-func (t *translator) withSecrets(at place, text string) expression {
+// withSecrets returns text as an HCL expression, in which each password token is replaced by a reference to a secret.
+func (t *translator) withSecrets(at keyPath, text string) hclExpression {
 	tokens, between := t.variables.token.FindAllString(text, -1), t.variables.token.Split(text, -1)
 	if len(tokens) == 1 && tokens[0] == text {
-		return expression(t.secret(at, text))
+		return hclExpression(t.secretReference(at, text))
 	}
 	var out strings.Builder
 	for i, part := range between {
 		if out.WriteString(hcltext.Escape(part)); i < len(tokens) {
-			out.WriteString("${" + t.secret(at, tokens[i]) + "}")
+			out.WriteString("${" + t.secretReference(at, tokens[i]) + "}")
 		}
 	}
-	return expression(`"` + out.String() + `"`)
+	return hclExpression(`"` + out.String() + `"`)
 }
 
-// secret notes a password among the secrets to set, and returns the reference to it.
-func (t *translator) secret(at place, token string) string {
-	pw := t.variables.lookUp(token)
+// secretReference adds a token's password to Model.Secrets, and returns the HCL reference to that secret.
+func (t *translator) secretReference(at keyPath, token string) string {
+	pw := t.variables.passwordForToken(token)
 	if pw.value == "" {
 		return "secret." + secretName(pw.name)
 	}

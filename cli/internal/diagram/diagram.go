@@ -14,26 +14,26 @@ import (
 	"github.com/isonomia-mesh/isonomia/node/api"
 )
 
-// Diagram is a picture before its layout. The script of the catalogue reads it as JSON.
+// Diagram is a set of boxes and arrows, without positions. The script in the HTML catalogue reads it as JSON.
 type Diagram struct {
 	Title  string  `json:"-"`
 	Boxes  []Box   `json:"boxes"`
 	Arrows []Arrow `json:"arrows"`
 }
 
-// Box is a service, an instance or a group.
+// Box is one node of a diagram: a service, an instance or a group of services.
 type Box struct {
 	ID      string   `json:"id"` // needs no escaping between quotes or in a URL
 	Title   string   `json:"title"`
 	Note    string   `json:"note"`
 	Text    string   `json:"text"`
 	Shape   Shape    `json:"shape"`
-	Outside bool     `json:"outside"` // it is shown only as a neighbour, or is on its way out
+	Outside bool     `json:"outside"` // the box is only context for the selected group, or its service is being removed
 	Broken  bool     `json:"-"`
 	Frames  []string `json:"-"` // titles of the frames around it, the outermost first
 }
 
-// Shape tells kinds of boxes apart.
+// Shape is the kind of a box, which determines its outline and colour.
 type Shape string
 
 // Values of Shape.
@@ -46,14 +46,14 @@ const (
 	ShapeRemark  Shape = "remark"
 )
 
-// Arrow points from a box to one that it needs.
+// Arrow points from a box to a box that it depends on.
 type Arrow struct {
 	From string       `json:"from"`
 	To   string       `json:"to"`
 	Kind api.EdgeKind `json:"kind"`
 }
 
-// ServiceID returns the ID of a service's box. For a valid name it is that name.
+// ServiceID returns the ID of a service's box. A valid service name is its own ID; other characters are escaped.
 func ServiceID(name string) string {
 	var id strings.Builder
 	for _, c := range []byte(name) {
@@ -69,7 +69,7 @@ func ServiceID(name string) string {
 // GroupID returns the ID of a group's box.
 func GroupID(group string) string { return "group." + ServiceID(group) }
 
-// GroupTitle returns the name of a group for people.
+// GroupTitle returns the display name of a group of services.
 func GroupTitle(group string) string {
 	return cmp.Or(strings.ReplaceAll(group, "/", " / "), "Other services")
 }
@@ -87,7 +87,7 @@ func ShapeOf(s api.GraphService) Shape {
 	return ShapeProgram
 }
 
-// Title returns what a picture calls a service. The noun of a label is left out, because the type is shown below the title.
+// Title returns a service's name in a diagram. It drops a label's first word, such as "volume", because the type is shown below the title.
 func Title(s api.GraphService) string {
 	_, name, _ := strings.Cut(s.Label, " ")
 	return cmp.Or(name, s.Name)
@@ -110,8 +110,8 @@ func serviceBox(s api.GraphService) Box {
 
 func hasFailed(r api.GraphInstance) bool { return r.Phase == string(state.Failed) }
 
-// groupBoxes returns a function that gives the box of a service's group.
-func groupBoxes(g api.Graph) func(api.GraphService) Box {
+// groupBoxFunc returns a function that gives the box of a service's group.
+func groupBoxFunc(g api.Graph) func(api.GraphService) Box {
 	sizes := map[string]int{}
 	for _, s := range g.Services {
 		sizes[s.Group]++
@@ -121,16 +121,16 @@ func groupBoxes(g api.Graph) func(api.GraphService) Box {
 	}
 }
 
-// ByDependency has a box for each service, and a frame for each group.
-func ByDependency(g api.Graph) Diagram { return project(g, serviceBox) }
+// ByDependency returns a diagram with a box for each service, and a frame around each group.
+func ByDependency(g api.Graph) Diagram { return buildDiagram(g, serviceBox) }
 
-// ByGroup has a box for each group.
-func ByGroup(g api.Graph) Diagram { return project(g, groupBoxes(g)) }
+// ByGroup returns a diagram with one box for each group of services.
+func ByGroup(g api.Graph) Diagram { return buildDiagram(g, groupBoxFunc(g)) }
 
-// OfGroup has the services of a group and of its subgroups, and a box for each other group that they are connected to.
-// It has no boxes if there is no such group.
+// OfGroup returns a diagram of the services in a group and its subgroups, plus a box for each other group that they are connected to. The diagram has
+// no boxes if the group does not exist.
 func OfGroup(g api.Graph, group string) Diagram {
-	inside, connected, groupBox := map[string]bool{}, map[string]bool{}, groupBoxes(g)
+	inside, connected, groupBox := map[string]bool{}, map[string]bool{}, groupBoxFunc(g)
 	for _, s := range g.Services {
 		inside[s.Name] = strings.HasPrefix(s.Group+"/", group+"/")
 	}
@@ -139,7 +139,7 @@ func OfGroup(g api.Graph, group string) Diagram {
 		connected[e.From], connected[e.To] = true, true
 	}
 	g.Services = slices.DeleteFunc(slices.Clone(g.Services), func(s api.GraphService) bool { return !inside[s.Name] && !connected[s.Name] })
-	return project(g, func(s api.GraphService) Box {
+	return buildDiagram(g, func(s api.GraphService) Box {
 		if inside[s.Name] {
 			return serviceBox(s)
 		}
@@ -149,9 +149,9 @@ func OfGroup(g api.Graph, group string) Diagram {
 	})
 }
 
-// project draws each service as the box that boxOf gives it. Services that share a box share its arrows.
-func project(g api.Graph, boxOf func(api.GraphService) Box) Diagram {
-	d, boxes, drawn := blank(g), map[string]Box{}, map[string]bool{}
+// buildDiagram draws each service as the box that boxOf returns. Services that map to the same box share its arrows.
+func buildDiagram(g api.Graph, boxOf func(api.GraphService) Box) Diagram {
+	d, boxes, drawn := emptyDiagram(g), map[string]Box{}, map[string]bool{}
 	for _, s := range g.Services {
 		b := boxOf(s)
 		if boxes[s.Name] = b; !drawn[b.ID] {
@@ -168,7 +168,7 @@ func project(g api.Graph, boxOf func(api.GraphService) Box) Diagram {
 	return d
 }
 
-func blank(g api.Graph) Diagram {
+func emptyDiagram(g api.Graph) Diagram {
 	d := Diagram{Title: g.System, Boxes: []Box{}, Arrows: []Arrow{}}
 	if g.Generation > 0 {
 		d.Title += fmt.Sprintf(", generation %d", g.Generation)

@@ -49,7 +49,7 @@ func TestViews(t *testing.T) {
 			"api@n1>api@n1 api@n1>api@n2 api@n2>api@n1 api@n2>api@n2 web@n1>api@n1 web@n1>db@": ByMachine(g),
 	} {
 		var o outline
-		d.nest(&o)
+		d.writeFrames(&o)
 		for _, a := range d.Arrows {
 			o.parts = append(o.parts, a.From+">"+a.To)
 		}

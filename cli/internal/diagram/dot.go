@@ -10,17 +10,17 @@ const dotFont = "Helvetica,Arial,sans-serif"
 
 // Dot returns the diagram in the language of Graphviz.
 func (d Diagram) Dot() string {
-	w := &dotWriter{brief: d.crowded()}
+	w := &dotWriter{brief: d.isCrowded()}
 	w.WriteString("digraph system {\n")
 	w.linef(0, "graph [fontname=%q, pad=0.3, nodesep=0.35, ranksep=0.7, labelloc=t, labeljust=l]", dotFont)
-	if d.crowded() {
+	if d.isCrowded() {
 		w.linef(0, "graph [rankdir=LR, nodesep=0.12, ranksep=1, nslimit=5]")
 	}
 	// Graphviz crashes if it gets both newrank and pack.
 	if slices.ContainsFunc(d.Boxes, func(b Box) bool { return len(b.Frames) > 0 }) {
 		w.linef(0, "graph [newrank=true]")
-	} else if d.crowded() {
-		w.linef(0, "graph [pack=12]") // or unconnected services would form one endless column
+	} else if d.isCrowded() {
+		w.linef(0, "graph [pack=12]") // without pack, unconnected services would form one very long column
 	}
 	w.linef(0, `node [fontname=%q, margin="0.16,0.08", width=1.3]`, dotFont)
 	w.linef(0, "edge [arrowsize=0.7, penwidth=1.1]")
@@ -29,7 +29,7 @@ func (d Diagram) Dot() string {
 		legend = append(legend, dotText(r.sample+" "+r.Forward, 10, r.color))
 	}
 	w.linef(0, "label=%s", dotTable("left", 3, dotBold(d.Title, 16, textColor), strings.Join(legend, "    ")))
-	d.nest(w)
+	d.writeFrames(w)
 	for _, a := range d.Arrows {
 		r := relationOf(a.Kind)
 		w.linef(0, "%q -> %q [class=%q, color=%q%s]", a.From, a.To, r.Kind, r.color, r.dot)
@@ -39,7 +39,7 @@ func (d Diagram) Dot() string {
 }
 
 type dotWriter struct {
-	source
+	sourceBuilder
 	brief bool
 }
 
@@ -58,7 +58,7 @@ func (w *dotWriter) box(depth int, b Box) {
 			rows = append(rows, dotText(line, 10, textColor))
 		}
 	}
-	l, style := b.look(), "filled"
+	l, style := b.style(), "filled"
 	if l.dot == "box" {
 		style += ",rounded"
 	}
@@ -68,7 +68,7 @@ func (w *dotWriter) box(depth int, b Box) {
 	w.linef(depth, "%q [shape=%s, style=%q, fillcolor=%q, color=%q, label=%s]", b.ID, l.dot, style, l.fill, l.border, dotTable("center", 1, rows...))
 }
 
-// dotTable returns a label with a line for each row. Like the functions below it writes no empty element, which is a syntax error.
+// dotTable returns a Graphviz HTML label with one line per row. It omits empty elements, as the functions below do, because they are syntax errors.
 func dotTable(align string, padding int, rows ...string) string {
 	var cells strings.Builder
 	for _, row := range rows {
@@ -82,7 +82,7 @@ func dotTable(align string, padding int, rows ...string) string {
 	return fmt.Sprintf(`<<table border="0" cellspacing="0" cellpadding="%d">%s</table>>`, padding, &cells)
 }
 
-// dotEscaper also doubles backslashes: Graphviz replaces \N and \G even in HTML labels.
+// dotEscaper escapes text for HTML labels. It also doubles backslashes, because Graphviz expands \N and \G even there.
 var dotEscaper = strings.NewReplacer("&", "&amp;", "<", "&lt;", ">", "&gt;", `\`, `\\`, "]", "&#93;")
 
 func dotText(text string, size int, color string) string {

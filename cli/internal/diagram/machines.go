@@ -9,24 +9,24 @@ import (
 	"github.com/isonomia-mesh/isonomia/node/api"
 )
 
-// nowhere stands for the node of a service without instances.
-const nowhere = ""
+// noNode is the node name used for a service that has no instances.
+const noNode = ""
 
-// ByMachine has a frame for each node, with a box for each service on it. An arrow stays on its node if it can, as the
-// connection does. Otherwise there is one to each instance that the service may use.
+// ByMachine returns a diagram with a frame for each node, and a box for each service on it. An arrow points to the dependency on the same node if
+// there is one, as the connection does, and otherwise to every instance.
 func ByMachine(g api.Graph) Diagram {
-	d, on, nodesOf := blank(g), map[string][]Box{}, map[string][]string{}
+	d, on, nodesOf := emptyDiagram(g), map[string][]Box{}, map[string][]string{}
 	for _, s := range g.Services {
 		instances := OnePerNode(s)
 		if len(instances) == 0 {
-			instances = []api.GraphInstance{{Node: nowhere}}
+			instances = []api.GraphInstance{{Node: noNode}}
 		}
 		for _, r := range instances {
 			on[r.Node], nodesOf[s.Name] = append(on[r.Node], instanceBox(s, r)), append(nodesOf[s.Name], r.Node)
 		}
 	}
-	for _, n := range append(slices.Clone(g.Nodes), api.GraphNode{Name: nowhere}) {
-		if len(on[n.Name]) == 0 && n.Name != nowhere {
+	for _, n := range append(slices.Clone(g.Nodes), api.GraphNode{Name: noNode}) {
+		if len(on[n.Name]) == 0 && n.Name != noNode {
 			on[n.Name] = []Box{{ID: instanceID("", n.Name), Note: "no services", Shape: ShapeRemark}}
 		}
 		for _, b := range on[n.Name] {
@@ -48,8 +48,7 @@ func ByMachine(g api.Graph) Diagram {
 	return d
 }
 
-// OnePerNode returns a service's instances without those that are being replaced on their node. One stands for its
-// siblings: a failed one, if there is any.
+// OnePerNode returns one representative instance of a service per node. It prefers current instances to obsolete ones, and then failed ones.
 func OnePerNode(s api.GraphService) (instances []api.GraphInstance) {
 	for _, r := range s.Instances {
 		if last := len(instances) - 1; last < 0 || instances[last].Node != r.Node {
@@ -61,7 +60,7 @@ func OnePerNode(s api.GraphService) (instances []api.GraphInstance) {
 	return instances
 }
 
-// CountOn returns how many instances a service is to have on a node.
+// CountOn returns the number of a service's current (not obsolete) instances on a node.
 func CountOn(s api.GraphService, node string) (n int) {
 	for _, r := range s.Instances {
 		if r.Node == node && !r.Obsolete {
@@ -71,10 +70,10 @@ func CountOn(s api.GraphService, node string) (n int) {
 	return n
 }
 
-// NodeTitle returns a node's name, with what is unusual about it.
+// NodeTitle returns a node's name, with a note if the node is down or drained.
 func NodeTitle(n api.GraphNode) string {
 	switch {
-	case n.Name == nowhere:
+	case n.Name == noNode:
 		return "not placed"
 	case n.Down:
 		return n.Name + " (down)"

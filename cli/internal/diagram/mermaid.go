@@ -9,22 +9,22 @@ import (
 	"unicode"
 )
 
-// Unless it is configured otherwise, Mermaid draws nothing beyond these limits.
+// By default, Mermaid refuses to draw a diagram that exceeds these limits.
 const (
 	MermaidMaxArrows = 500
 	MermaidMaxText   = 50_000
 )
 
-// Mermaid returns the diagram as a flowchart. Its boxes are numbered, because names such as end are keywords. They have no
-// descriptions, because Mermaid has no small print.
+// Mermaid returns the diagram as a Mermaid flowchart. Boxes get numeric IDs, because a name such as "end" is a keyword. Descriptions are omitted,
+// because Mermaid cannot show them in a smaller font.
 func (d Diagram) Mermaid() string {
-	w := &mermaidWriter{ids: map[string]string{}, classes: map[string]look{}}
-	if d.crowded() {
+	w := &mermaidWriter{ids: map[string]string{}, classes: map[string]boxStyle{}}
+	if d.isCrowded() {
 		w.WriteString("flowchart LR\n")
 	} else {
 		w.WriteString("flowchart TB\n")
 	}
-	d.nest(w)
+	d.writeFrames(w)
 	for _, a := range d.Arrows {
 		w.linef(0, "%s %s %s", w.ids[a.From], relationOf(a.Kind).mermaid, w.ids[a.To])
 	}
@@ -32,15 +32,15 @@ func (d Diagram) Mermaid() string {
 		w.linef(0, "classDef %s fill:%s,stroke:%s,color:%s", class, w.classes[class].fill, w.classes[class].border, textColor)
 	}
 	for i := range w.frames {
-		w.linef(0, "style f%d fill:#88888810,stroke:#88888860", i+1) // translucent, for light and dark pages
+		w.linef(0, "style f%d fill:#88888810,stroke:#88888860", i+1) // translucent, so that it suits both light and dark pages
 	}
 	return w.String()
 }
 
 type mermaidWriter struct {
-	source
+	sourceBuilder
 	ids     map[string]string
-	classes map[string]look
+	classes map[string]boxStyle
 }
 
 func (w *mermaidWriter) open(depth int, title string) {
@@ -51,7 +51,7 @@ func (w *mermaidWriter) open(depth int, title string) {
 func (w *mermaidWriter) close(depth int) { w.linef(depth, "end") }
 
 func (w *mermaidWriter) box(depth int, b Box) {
-	l := b.look()
+	l := b.style()
 	w.ids[b.ID], w.classes[l.class] = fmt.Sprintf("b%d", len(w.ids)+1), l
 	label := cmp.Or(mermaidText(b.Note), " ")
 	if b.Title != "" {
@@ -60,7 +60,7 @@ func (w *mermaidWriter) box(depth int, b Box) {
 	w.linef(depth, `%s%s"%s"%s:::%s`, w.ids[b.ID], l.open, label, l.close, l.class)
 }
 
-// mermaidText writes all but plain words as entities. Mermaid finds Markdown, HTML, formulas, icons, directives and even
+// mermaidText escapes everything except plain words as entities, because Mermaid interprets Markdown, HTML, formulas, icons, directives and even
 // "direction LR" inside quotes.
 func mermaidText(text string) string {
 	var out strings.Builder

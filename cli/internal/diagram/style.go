@@ -10,14 +10,14 @@ import (
 	"github.com/isonomia-mesh/isonomia/node/api"
 )
 
-// Relation says how a kind of edge is worded and drawn. The kinds differ without their colours, too.
+// Relation defines the wording and line style for one kind of edge. The styles can be told apart even without colour.
 type Relation struct {
 	Kind                        api.EdgeKind
 	Forward, Backward           string
 	color, sample, dot, mermaid string
 }
 
-// Relations has all kinds of edges, in the order of a legend.
+// Relations lists all kinds of edges, in the order in which a legend shows them.
 var Relations = []Relation{
 	{api.EdgeDependsOn, "depends on", "needed by", "#6b6f7e", "──►", "", "-->"},
 	{api.EdgeConnectsTo, "connects to", "reached by", "#1a62c6", "– –►", ", style=dashed", "-.->|connects to|"},
@@ -26,12 +26,12 @@ var Relations = []Relation{
 	{api.EdgeUses, "uses files of", "gives files to", "#b13587", "──○", ", arrowhead=odot", "--o|uses files of|"},
 }
 
-// relationOf takes a kind of a later release for a plain dependency.
+// relationOf returns the style of an edge kind. An unknown kind, from a later release, is drawn as a plain dependency.
 func relationOf(kind api.EdgeKind) Relation {
 	return Relations[max(0, slices.IndexFunc(Relations, func(r Relation) bool { return r.Kind == kind }))]
 }
 
-// Legend returns the relations that the diagram has.
+// Legend returns the kinds of edges that occur in the diagram.
 func (d Diagram) Legend() []Relation {
 	return slices.DeleteFunc(slices.Clone(Relations), func(r Relation) bool {
 		return !slices.ContainsFunc(d.Arrows, func(a Arrow) bool { return a.Kind == r.Kind })
@@ -45,14 +45,13 @@ const (
 	frameBorder = "#d2d3da"
 )
 
-// look says how a box is drawn.
-type look struct {
+type boxStyle struct {
 	class, fill, border string
-	dot                 string // a shape, and the attributes that it needs
-	open, close         string // Mermaid's brackets
+	dot                 string // the Graphviz shape, with any attributes that it needs
+	open, close         string // the brackets that select the shape in Mermaid
 }
 
-var looks = map[Shape]look{
+var boxStyles = map[Shape]boxStyle{
 	ShapeProgram: {"program", "#eeeffd", "#8689ec", "box", "(", ")"},
 	ShapeData:    {"data", "#e4f5f2", "#3aa89d", "cylinder, labelloc=b", "[(", ")]"},
 	ShapeJob:     {"job", "#fdf3df", "#d09a35", "note", "{{", "}}"},
@@ -61,8 +60,8 @@ var looks = map[Shape]look{
 	ShapeRemark:  {"remark", frameFill, frameFill, "box", "(", ")"},
 }
 
-func (b Box) look() look {
-	l := looks[b.Shape]
+func (b Box) style() boxStyle {
+	l := boxStyles[b.Shape]
 	switch {
 	case b.Broken && b.Shape != ShapeRemark:
 		l.class, l.fill, l.border = "broken", "#fdeaea", "#d9444b"
@@ -72,7 +71,7 @@ func (b Box) look() look {
 	return l
 }
 
-// A box shows this much of a description.
+// The largest part of a service's description that fits in its box.
 const (
 	summaryColumns = 30
 	summaryLines   = 3
@@ -96,12 +95,12 @@ func (b Box) summary() []string {
 	return lines
 }
 
-// printable returns a text as one harmless line.
+// printable returns text as a single line without control characters.
 func printable(text string) string {
 	return strings.Map(Harmless, strings.Join(strings.Fields(text), " "))
 }
 
-// Harmless replaces a character that markup forbids or that drives a terminal.
+// Harmless replaces a character that is invalid in markup, or that could control a terminal. It is meant for strings.Map.
 func Harmless(r rune) rune {
 	switch {
 	case r == '\n':
@@ -113,15 +112,15 @@ func Harmless(r rune) rune {
 	return r
 }
 
-// nesting is a format that writes boxes inside frames.
-type nesting interface {
+// frameWriter writes boxes and the nested frames around them, in one output format.
+type frameWriter interface {
 	open(depth int, title string)
 	box(depth int, b Box)
 	close(depth int)
 }
 
-// nest writes the boxes frame by frame.
-func (d Diagram) nest(w nesting) {
+// writeFrames writes all boxes, opening and closing their frames in order.
+func (d Diagram) writeFrames(w frameWriter) {
 	if len(d.Boxes) == 0 {
 		w.box(0, Box{ID: "empty", Note: "no services", Shape: ShapeRemark})
 	}
@@ -143,19 +142,18 @@ func (d Diagram) nest(w nesting) {
 	enter(nil)
 }
 
-// source collects the text of a diagram.
-type source struct {
+// sourceBuilder collects a diagram's Graphviz or Mermaid source, and counts its frames.
+type sourceBuilder struct {
 	strings.Builder
 	frames int
 }
 
-func (s *source) linef(depth int, format string, args ...any) {
+func (s *sourceBuilder) linef(depth int, format string, args ...any) {
 	fmt.Fprintf(s, strings.Repeat("  ", depth+1)+format+"\n", args...)
 }
 
-// crowded reports whether the diagram is too large for descriptions. It then runs from left to right, because boxes stack
-// more tightly than they line up.
-func (d Diagram) crowded() bool { return len(d.Boxes) > Readable }
+// isCrowded reports whether the diagram has too many boxes to show descriptions. It is then laid out from left to right, which is more compact.
+func (d Diagram) isCrowded() bool { return len(d.Boxes) > Readable }
 
-// Readable is how many boxes people can take in at once.
+// Readable is the largest number of boxes with which a diagram is still easy to read.
 const Readable = 30

@@ -7,48 +7,48 @@ import (
 	"github.com/isonomia-mesh/isonomia/model/types"
 )
 
-// home is where a model has the settings of a type's containers. A node's or provider's block applies to all services of
-// the type, so it is used only if it suits them all.
-type home int
+// settingsLocation says which block of the model holds the Disnix container settings of one service type. A node's or provider's block applies to all
+// services of that type, so it is used only if it suits them all.
+type settingsLocation int
 
 const (
-	inService home = iota
-	inNode
-	inProvider
+	inServiceBlock settingsLocation = iota
+	inNodeBlock
+	inProviderBlock
 )
 
-func (m mapping) home() home {
+func (m serviceMapping) settingsLocation() settingsLocation {
 	switch {
 	case !types.Of(m.service.module).HasLogin() || m.provider != m.service.mappings[0].provider:
-		return inService
+		return inServiceBlock
 	case m.provider != nil && len(m.provider.provides) == 1 && m.container == m.service.module:
-		return inProvider
+		return inProviderBlock
 	case m.provider == nil && m.container == m.service.module:
-		return inNode
+		return inNodeBlock
 	}
-	return inService
+	return inServiceBlock
 }
 
-func (s *system) findHomes() map[string]home {
-	homes := map[string]home{}
+func (s *disnixSystem) chooseSettingsLocations() map[string]settingsLocation {
+	homes := map[string]settingsLocation{}
 	for _, svc := range s.services {
 		for _, m := range svc.mappings {
-			if h, known := homes[svc.module]; known && h != m.home() {
-				homes[svc.module] = inService
+			if h, known := homes[svc.module]; known && h != m.settingsLocation() {
+				homes[svc.module] = inServiceBlock
 			} else {
-				homes[svc.module] = m.home()
+				homes[svc.module] = m.settingsLocation()
 			}
 		}
 	}
 	return homes
 }
 
-// known returns the settings that a type has, and notes the others.
-func (c *converter) known(subject, typ string, settings map[string]string) map[string]string {
+// supportedSettings returns the settings that a service type supports, and adds a note for each of the others.
+func (c *converter) supportedSettings(subject, typ string, settings map[string]string) map[string]string {
 	out, t := map[string]string{}, types.Of(typ)
-	for name, value := range sorted(settings) {
-		// The own settings of the type dysnomia do not reach the module.
-		if slices.Contains(t.SettingNames(), name) != t.Any && variable.MatchString(name) {
+	for name, value := range sortedEntries(settings) {
+		// The type dysnomia accepts any setting except its own, which would not reach the module.
+		if slices.Contains(t.SettingNames(), name) != t.Any && envNamePattern.MatchString(name) {
 			out[name] = value
 		} else {
 			c.note(LeftOut, subject, "the container's setting %s, which type %s does not support", name, typ)
@@ -58,29 +58,29 @@ func (c *converter) known(subject, typ string, settings map[string]string) map[s
 }
 
 func (c *converter) nodeContainers(t *target) (text string) {
-	for typ, settings := range sorted(t.containers) {
-		if c.homes[typ] != inNode {
+	for typ, settings := range sortedEntries(t.containers) {
+		if c.settingsLocations[typ] != inNodeBlock {
 			continue
 		}
-		settings = c.known(t.name, typ, settings)
-		for name, value := range sorted(settings) {
+		settings = c.supportedSettings(t.name, typ, settings)
+		for name, value := range sortedEntries(settings) {
 			if isSecret(name, value) {
 				c.note(Changed, t.name, "%s is now set in each service of type %s on this node, because a node block cannot have secrets", name, typ)
 				delete(settings, name)
 			}
 		}
-		text += block("container", typ, table("settings", c.expressions(t.name, settings)))
+		text += hclBlock("container", typ, hclMapAttribute("settings", c.toHCLExpressions(t.name, settings)))
 	}
 	return text
 }
 
 func (c *converter) providedContainers(s *service) (text string) {
-	for _, module := range c.list(s.pkg + "/libexec/dysnomia") {
+	for _, module := range c.listStoreDir(s.pkg + "/libexec/dysnomia") {
 		c.note(LeftOut, s.name, "the service's own Dysnomia module %s: the services in its containers use Isonomia's type, or the module on the node", module)
 	}
-	for name, settings := range sorted(s.provides) {
-		if c.homes[name] == inProvider {
-			text += block("provides_container", name, table("settings", c.expressions(s.name, c.known(s.name, name, settings))))
+	for name, settings := range sortedEntries(s.provides) {
+		if c.settingsLocations[name] == inProviderBlock {
+			text += hclBlock("provides_container", name, hclMapAttribute("settings", c.toHCLExpressions(s.name, c.supportedSettings(s.name, name, settings))))
 		} else {
 			c.note(Changed, s.name, "the service has no block for its container %s: any services in that container get the container's settings directly", name)
 		}
@@ -88,15 +88,15 @@ func (c *converter) providedContainers(s *service) (text string) {
 	return text
 }
 
-// settings returns the expressions for those settings of its container that a service must have itself.
-func (c *converter) settings(s *service, typ string) map[string]string {
-	if len(s.mappings) == 0 || c.homes[s.module] == inProvider {
+// serviceSettings returns HCL expressions for the Disnix container settings that must be written in the service's own block.
+func (c *converter) serviceSettings(s *service, typ string) map[string]string {
+	if len(s.mappings) == 0 || c.settingsLocations[s.module] == inProviderBlock {
 		return map[string]string{}
 	}
-	of := func(m mapping) map[string]string {
+	of := func(m serviceMapping) map[string]string {
 		own := maps.Clone(m.settings())
 		maps.DeleteFunc(own, func(name, value string) bool {
-			return c.homes[s.module] == inNode && !isSecret(name, value)
+			return c.settingsLocations[s.module] == inNodeBlock && !isSecret(name, value)
 		})
 		return own
 	}
@@ -113,19 +113,19 @@ func (c *converter) settings(s *service, typ string) map[string]string {
 	if first.container != s.module {
 		owner += "-" + ModelName(first.container)
 	}
-	return c.expressions(owner, c.known(s.name, typ, of(first)))
+	return c.toHCLExpressions(owner, c.supportedSettings(s.name, typ, of(first)))
 }
 
 func (c *converter) noteUnusedContainers() {
-	used := map[mapping]bool{}
+	used := map[serviceMapping]bool{}
 	for _, s := range c.services {
 		for _, m := range s.mappings {
-			used[mapping{target: m.target, container: m.container, provider: m.provider}] = true
+			used[serviceMapping{target: m.target, container: m.container, provider: m.provider}] = true
 		}
 	}
-	for _, t := range sorted(c.targets) {
-		for name := range sorted(t.containers) {
-			if !used[mapping{target: t, container: name}] && c.homes[name] != inNode {
+	for _, t := range sortedEntries(c.targets) {
+		for name := range sortedEntries(t.containers) {
+			if !used[serviceMapping{target: t, container: name}] && c.settingsLocations[name] != inNodeBlock {
 				c.note(LeftOut, t.name, "container %s, which no service uses", name)
 			}
 		}

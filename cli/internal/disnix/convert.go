@@ -16,7 +16,7 @@ import (
 	"github.com/isonomia-mesh/isonomia/model/types"
 )
 
-// Kind says what a Note asks of its reader.
+// Kind classifies a Note: something was changed, was left out, or remains for the user to do.
 type Kind string
 
 // The kinds of notes.
@@ -33,13 +33,13 @@ type Note struct {
 	Text    string `json:"text"`
 }
 
-// Model is a converted manifest.
+// Model is the result of converting a Disnix manifest: HCL files, and notes for the user.
 type Model struct {
 	Files map[string][]byte
 	Notes []Note
 }
 
-// Report returns the notes for people.
+// Report formats the notes as text, grouped by kind.
 func (m Model) Report() string {
 	var b strings.Builder
 	for _, kind := range []Kind{Changed, LeftOut, ToDo} {
@@ -55,50 +55,50 @@ func (m Model) Report() string {
 }
 
 type converter struct {
-	*system
-	store       nix.Store
-	numbers     ids.Resources
-	homes       map[string]home // by type
-	notes       []Note
-	noted       map[Note]bool
-	secrets     map[[3]string]string // by owner, setting and value
-	secretNames names
+	*disnixSystem
+	store             nix.Store
+	numbers           ids.Resources
+	settingsLocations map[string]settingsLocation // where each service type's container settings go
+	notes             []Note
+	noted             map[Note]bool
+	secrets           map[[3]string]string // secret names, by owner, setting and value
+	secretNames       uniqueNames
 }
 
-// Convert returns the model for a manifest. A manifest has neither commands nor ports: they come from the packages
-// that the store has, and from the numbers of Dynamic Disnix.
+// Convert translates a Disnix manifest into a model. A manifest has no commands or ports, so commands are read from the packages in the Nix store,
+// and ports from numbers, the IDs that Dynamic Disnix assigned.
 func Convert(manifest []byte, store nix.Store, numbers ids.Resources) (Model, error) {
-	root, err := parse(manifest)
+	root, err := parseManifest(manifest)
 	if err != nil {
 		return Model{}, err
 	}
-	c := &converter{store: store, numbers: numbers, noted: map[Note]bool{}, secrets: map[[3]string]string{}, secretNames: names{}}
-	if c.system, err = readSystem(root); err != nil {
+	c := &converter{store: store, numbers: numbers, noted: map[Note]bool{}, secrets: map[[3]string]string{}, secretNames: uniqueNames{}}
+	if c.disnixSystem, err = readSystem(root); err != nil {
 		return Model{}, err
 	}
-	for was, name := range sorted(rename(c.services)) {
-		c.services[was].name = c.renamed("service", was, name)
+	for was, name := range sortedEntries(assignModelNames(c.services)) {
+		c.services[was].name = c.noteRename("service", was, name)
 	}
-	for was, name := range sorted(rename(c.targets)) {
-		c.targets[was].name = c.renamed("target", was, name)
+	for was, name := range sortedEntries(assignModelNames(c.targets)) {
+		c.targets[was].name = c.noteRename("target", was, name)
 	}
-	c.homes = c.findHomes()
+	c.settingsLocations = c.chooseSettingsLocations()
 	var services, machines []string
 	pins := map[string]string{}
-	for _, s := range sorted(c.services) {
-		if services = append(services, c.service(s)); len(s.mappings) > 0 {
-			pins[s.name] = list(nodes(s.mappings))
+	for _, s := range sortedEntries(c.services) {
+		if services = append(services, c.serviceBlock(s)); len(s.mappings) > 0 {
+			pins[s.name] = hclStringList(nodeNames(s.mappings))
 		}
 	}
-	for _, t := range sorted(c.targets) {
-		machines = append(machines, c.node(t))
+	for _, t := range sortedEntries(c.targets) {
+		machines = append(machines, c.nodeBlock(t))
 	}
-	c.noteTheRest(root)
+	c.noteUnconverted(root)
 	return Model{Notes: c.notes, Files: map[string][]byte{
 		"services.hcl":       config.Format([]byte(strings.Join(services, "\n"))),
 		"infrastructure.hcl": config.Format([]byte(strings.Join(machines, "\n"))),
 		"distribution.hcl": config.Format([]byte("# Disnix builds addresses into packages. Remove a pin once the service's clients use dep.NAME.\n" +
-			"distribution {\n" + table("pin", pins) + "}\n")),
+			"distribution {\n" + hclMapAttribute("pin", pins) + "}\n")),
 	}}, nil
 }
 
@@ -108,7 +108,7 @@ func (c *converter) note(kind Kind, subject, format string, args ...any) {
 	}
 }
 
-func (c *converter) renamed(what, was, name string) string {
+func (c *converter) noteRename(what, was, name string) string {
 	if name != ModelName(was) {
 		c.note(Changed, name, "this was the %s %s in Disnix; the name %s was already in use", what, was, ModelName(was))
 	} else if name != was {
@@ -117,47 +117,47 @@ func (c *converter) renamed(what, was, name string) string {
 	return name
 }
 
-func (c *converter) node(t *target) string {
+func (c *converter) nodeBlock(t *target) string {
 	properties := map[string]string{}
-	for name, value := range sorted(t.properties) {
+	for name, value := range sortedEntries(t.properties) {
 		switch {
 		case isSecret(name, value):
 			c.note(LeftOut, t.name, "property %s, which seems to contain a password", name)
-		case name == "name" || !identifier.MatchString(name) || slices.Contains(state.FactNames(), name):
+		case name == "name" || !hclIdentifierPattern.MatchString(name) || slices.Contains(state.FactNames(), name):
 			c.note(LeftOut, t.name, "property %s: the name is reserved or not valid", name)
 		default:
 			properties[name] = hcltext.Quote(value)
 		}
 	}
-	return block("node", t.name, table("properties", properties)+c.nodeContainers(t))
+	return hclBlock("node", t.name, hclMapAttribute("properties", properties)+c.nodeContainers(t))
 }
 
-// noteTheRest names what no part of the model has taken.
-func (c *converter) noteTheRest(root *element) {
+// noteUnconverted adds notes for the parts of the manifest that were not carried over into the model.
+func (c *converter) noteUnconverted(root *xmlElement) {
 	c.noteUnusedContainers()
-	if len(root.child("profiles").all()) > 0 {
+	if len(root.child("profiles").readAllChildren()) > 0 {
 		c.note(LeftOut, "profiles", "the packages that a Disnix packages model installs. Add a service of type %q for each such package", types.Package)
 	}
-	c.note(LeftOut, "targets", "%s, which only Disnix needs", strings.Join(coordinatorOnly, ", "))
+	c.note(LeftOut, "targets", "%s, which only Disnix needs", strings.Join(coordinatorOnlyTags, ", "))
 	c.note(ToDo, "targets", "name each node as in infrastructure.hcl (isonomia agent --name), or change the names in the model")
-	for resource, r := range sorted(c.numbers) {
-		if !isPorts(resource) || len(r.Assigned) == 0 {
+	for resource, r := range sortedEntries(c.numbers) {
+		if !isPortResource(resource) || len(r.Assigned) == 0 {
 			c.note(LeftOut, "ids", "the numbers that are assigned for the resource %s. Convert them with isonomia ids import", resource)
 			continue
 		}
-		for was := range sorted(r.Assigned) {
+		for was := range sortedEntries(r.Assigned) {
 			if c.services[was] == nil {
 				c.note(LeftOut, "ids", "the port of %s, which is not in the manifest", was)
 			}
 		}
 	}
-	for _, e := range root.unread() {
+	for _, e := range root.unreadElements() {
 		c.note(LeftOut, e.path(), "this element is a nested set, is repeated, or is unknown")
 	}
 }
 
-// sorted yields a map in the order of its keys.
-func sorted[V any](m map[string]V) iter.Seq2[string, V] {
+// sortedEntries iterates over a map in the order of its keys.
+func sortedEntries[V any](m map[string]V) iter.Seq2[string, V] {
 	return func(yield func(string, V) bool) {
 		for _, key := range slices.Sorted(maps.Keys(m)) {
 			if !yield(key, m[key]) {

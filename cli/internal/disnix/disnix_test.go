@@ -4,7 +4,6 @@ import (
 	"archive/tar"
 	"bytes"
 	_ "embed"
-	"errors"
 	"fmt"
 	"io"
 	"os"
@@ -20,6 +19,7 @@ import (
 
 	"github.com/isonomia-mesh/isonomia/cli/internal/hcltext"
 	"github.com/isonomia-mesh/isonomia/internal/nix"
+	"github.com/isonomia-mesh/isonomia/internal/testkit"
 	"github.com/isonomia-mesh/isonomia/model/config"
 	"github.com/isonomia-mesh/isonomia/model/ids"
 	"github.com/isonomia-mesh/isonomia/model/state"
@@ -38,17 +38,13 @@ const (
 
 func write(t *testing.T, path, text string) {
 	t.Helper()
-	if err := errors.Join(os.MkdirAll(filepath.Dir(path), 0o755), os.WriteFile(path, []byte(text), 0o644)); err != nil {
-		t.Fatal(err)
-	}
+	testkit.Check(t, os.MkdirAll(filepath.Dir(path), 0o755), os.WriteFile(path, []byte(text), 0o644))
 }
 
 func converted(t *testing.T, manifest string, store nix.Store, wants ...string) {
 	t.Helper()
 	m, err := Convert([]byte(manifest), store, ids.Resources{"ports": {Assigned: map[string]int{"WebApp": 3000, "gone": 1}}})
-	if err != nil {
-		t.Fatal(err)
-	}
+	testkit.Check(t, err)
 	all := fmt.Sprintf("%s\n%s", m.Files, m.Report())
 	if _, diags := config.ParseKnown(state.Source{Files: m.Files}); diags.HasErrors() || strings.Contains(all, "hunter2") {
 		t.Errorf("invalid, or with a password: %v", diags)
@@ -158,7 +154,7 @@ func FuzzConvert(f *testing.F) {
 	}
 	store := nix.Store{Root: f.TempDir()}
 	f.Fuzz(func(t *testing.T, text string) {
-		for _, parse := range []func(string) (program, error){parseUnit, parseManagedProcess} {
+		for _, parse := range []func(string) (processSpec, error){parseUnit, parseManagedProcess} {
 			if p, err := parse(text); err == nil && len(p.command) == 0 {
 				t.Error("a program without a command")
 			}
@@ -204,15 +200,11 @@ func TestSnapshots(t *testing.T) {
 		"pg/staffDB/2": good[:len(good)/2], "pg/staffDB/3": good, "pg/staffDB/4": good[:12], "pg/twin/1": good, "other/twin/1": good} {
 		write(t, dir+"/snapshots/"+name+"/dump.pgsql.xz", text)
 		link := dir + "/generations/" + name
-		if err := errors.Join(os.MkdirAll(filepath.Dir(link), 0o755), os.Symlink("/elsewhere/snapshots/"+name, link)); err != nil {
-			t.Fatal(err)
-		}
+		testkit.Check(t, os.MkdirAll(filepath.Dir(link), 0o755), os.Symlink("/elsewhere/snapshots/"+name, link))
 	}
 	write(t, dir+"/checksums/pg/staffDB/3", "sha256:00")
 	all, err := Snapshots(dir)
-	if err != nil {
-		t.Fatal(err)
-	}
+	testkit.Check(t, err)
 	imported := func(typ string, args ...string) string {
 		chosen, err := Match(all, []string{"staffdb"}, args)
 		if err != nil {
@@ -226,9 +218,7 @@ func TestSnapshots(t *testing.T) {
 		written, r := a.Write(&b), tar.NewReader(&b)
 		h, err := r.Next()
 		text, read := io.ReadAll(r)
-		if err := errors.Join(written, err, read); err != nil {
-			t.Fatal(err)
-		}
+		testkit.Check(t, written, err, read)
 		return h.Name + ": " + string(text)
 	}
 	for args, want := range map[string]string{"": "dump.sql: newest", "staffdb@9": "dump.sql: older", "staffdb=pg/twin": "newest", "staffdb@1": "has no content",

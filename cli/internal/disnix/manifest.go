@@ -1,4 +1,4 @@
-// Package disnix converts a manifest of Disnix to a model, and snapshots of Dysnomia to archives that the cluster imports.
+// Package disnix converts a Disnix manifest to a model, and Dysnomia snapshots to archives that the cluster can import.
 package disnix
 
 import (
@@ -12,44 +12,44 @@ import (
 	"strings"
 )
 
-// MaxManifest bounds a manifest, in bytes.
+// MaxManifest is the maximum size of a Disnix manifest, in bytes.
 const MaxManifest = 16 << 20
 
 const (
-	maxElements = 500_000
-	maxDepth    = 32
+	maxXMLElements = 500_000
+	maxXMLDepth    = 32
 )
 
-// element is an element of a manifest. It remembers whether it was read, so that the report can name the others.
-type element struct {
+// xmlElement is an XML element of a Disnix manifest. It records whether it was read, so that the report can list the unconverted elements.
+type xmlElement struct {
 	tag      string
 	attrs    []xml.Attr
 	line     int
 	chars    []byte
-	parent   *element
-	children []*element
+	parent   *xmlElement
+	children []*xmlElement
 	read     bool
 }
 
-// parse returns the root of a manifest whose text is UTF-8, whatever it declares.
-func parse(text []byte) (*element, error) {
+// parseManifest returns a manifest's root element. It reads the text as UTF-8, whatever encoding the XML declares.
+func parseManifest(text []byte) (*xmlElement, error) {
 	d := xml.NewDecoder(bytes.NewReader(text))
 	d.CharsetReader = func(_ string, r io.Reader) (io.Reader, error) { return r, nil }
-	open := []*element{{}}
+	open := []*xmlElement{{}}
 	for count := 0; ; {
 		token, err := d.Token()
 		if errors.Is(err, io.EOF) {
-			return rootOf(open[0])
+			return manifestRoot(open[0])
 		} else if err != nil {
 			return nil, err
 		}
 		last := open[len(open)-1]
 		switch t := token.(type) {
 		case xml.StartElement:
-			e := &element{tag: t.Name.Local, attrs: t.Attr, parent: last}
+			e := &xmlElement{tag: t.Name.Local, attrs: t.Attr, parent: last}
 			e.line, _ = d.InputPos()
-			if count++; count > maxElements || len(open) > maxDepth {
-				return nil, e.errorf("the XML has more than %d elements, or elements nested more than %d deep", maxElements, maxDepth)
+			if count++; count > maxXMLElements || len(open) > maxXMLDepth {
+				return nil, e.errorf("the XML has more than %d elements, or elements nested more than %d deep", maxXMLElements, maxXMLDepth)
 			}
 			last.children, open = append(last.children, e), append(open, e)
 		case xml.EndElement:
@@ -60,7 +60,7 @@ func parse(text []byte) (*element, error) {
 	}
 }
 
-func rootOf(document *element) (*element, error) {
+func manifestRoot(document *xmlElement) (*xmlElement, error) {
 	if len(document.children) != 1 || document.children[0].tag != "manifest" {
 		return nil, errors.New("the file is not a manifest of Disnix: it must have exactly one <manifest> element")
 	}
@@ -71,51 +71,50 @@ func rootOf(document *element) (*element, error) {
 	return root, nil
 }
 
-func (e *element) errorf(format string, args ...any) error {
+func (e *xmlElement) errorf(format string, args ...any) error {
 	return fmt.Errorf("line %d, %s: %s", e.line, e.path(), fmt.Sprintf(format, args...))
 }
 
-// path says where an element is: Disnix writes a whole manifest on one line.
-func (e *element) path() string {
+// path returns the element's path for messages. A line number is not enough, because Disnix writes a whole manifest on one line.
+func (e *xmlElement) path() string {
 	if e.parent == nil {
 		return ""
 	}
 	return fmt.Sprintf("%s/%.64s", e.parent.path(), e.key())
 }
 
-func (e *element) attr(name string) string {
+func (e *xmlElement) attr(name string) string {
 	if i := slices.IndexFunc(e.attrs, func(a xml.Attr) bool { return a.Name.Local == name }); i >= 0 {
 		return e.attrs[i].Value
 	}
 	return ""
 }
 
-// key returns the element's name in its attribute set.
-func (e *element) key() string { return cmp.Or(e.attr("name"), e.tag) }
+// key returns the element's name in the Nix attribute set that contains it.
+func (e *xmlElement) key() string { return cmp.Or(e.attr("name"), e.tag) }
 
 // child returns the first child with a tag, or an empty element.
-func (e *element) child(tag string) *element {
+func (e *xmlElement) child(tag string) *xmlElement {
 	for _, c := range e.children {
 		if c.tag == tag {
 			c.read = true
 			return c
 		}
 	}
-	return &element{}
+	return &xmlElement{}
 }
 
-func (e *element) text(tag string) string { return strings.TrimSpace(string(e.child(tag).chars)) }
+func (e *xmlElement) text(tag string) string { return strings.TrimSpace(string(e.child(tag).chars)) }
 
-func (e *element) all() []*element {
+func (e *xmlElement) readAllChildren() []*xmlElement {
 	for _, c := range e.children {
 		c.read = true
 	}
 	return e.children
 }
 
-// values returns an attribute set as a module of Dysnomia finds it in its environment, with separator between the
-// elements of a list. Nested sets stay unread.
-func (e *element) values(separator string) map[string]string {
+// values flattens a Nix attribute set as Dysnomia does for a module's environment, joining lists with separator. Nested sets are left unread.
+func (e *xmlElement) values(separator string) map[string]string {
 	out := map[string]string{}
 	for _, c := range e.children {
 		if _, twice := out[c.key()]; !twice && c.attr("type") != "attrs" {
@@ -125,11 +124,11 @@ func (e *element) values(separator string) map[string]string {
 	return out
 }
 
-func (e *element) value(separator string) string {
+func (e *xmlElement) value(separator string) string {
 	switch e.attr("type") {
 	case "list":
 		var parts []string
-		for _, c := range e.all() {
+		for _, c := range e.readAllChildren() {
 			parts = append(parts, c.value(separator))
 		}
 		return strings.Join(parts, separator)
@@ -142,11 +141,11 @@ func (e *element) value(separator string) string {
 	return string(e.chars)
 }
 
-// unread returns the topmost elements below e that were not read.
-func (e *element) unread() (out []*element) {
+// unreadElements returns the topmost elements below e that were not read.
+func (e *xmlElement) unreadElements() (out []*xmlElement) {
 	for _, c := range e.children {
 		if c.read {
-			out = append(out, c.unread()...)
+			out = append(out, c.unreadElements()...)
 		} else {
 			out = append(out, c)
 		}

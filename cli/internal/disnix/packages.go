@@ -17,26 +17,26 @@ import (
 	"github.com/isonomia-mesh/isonomia/model/types"
 )
 
-// managedProcess is the module for the JSON files of nix-processmgmt.
-const managedProcess = "managed-process"
+// managedProcessModule is the Dysnomia module that runs the JSON process descriptions of nix-processmgmt.
+const managedProcessModule = "managed-process"
 
 var (
-	errDaemon = errors.New("the service's program becomes a daemon, but a service of type process must stay in the foreground")
-	variable  = regexp.MustCompile(`^[A-Za-z_]\w*$`)
+	errProgramDaemonizes = errors.New("the service's program becomes a daemon, but a service of type process must stay in the foreground")
+	envNamePattern       = regexp.MustCompile(`^[A-Za-z_]\w*$`)
 )
 
-// program is how a package says that it is run.
-type program struct {
+// processSpec describes how to run a package's program, as read from the package's files.
+type processSpec struct {
 	command          []string
 	env              map[string]string
 	dir, umask, user string
-	others           []string // settings that have no counterpart
+	others           []string // settings that have no equivalent in the model
 	activation       socketUnit
 	socketIsStdin    bool
 }
 
-// list returns the paths in a directory of the store; none if it is missing.
-func (c *converter) list(dir string) (paths []string) {
+// listStoreDir returns the paths in a directory of the Nix store, or nil if the directory is missing.
+func (c *converter) listStoreDir(dir string) (paths []string) {
 	if file, err := c.store.Find(dir); err == nil {
 		entries, _ := os.ReadDir(file)
 		for _, e := range entries {
@@ -46,7 +46,7 @@ func (c *converter) list(dir string) (paths []string) {
 	return paths
 }
 
-func (c *converter) read(p string) (string, error) {
+func (c *converter) readStoreFile(p string) (string, error) {
 	file, err := c.store.Find(p)
 	if err != nil {
 		return "", err
@@ -55,36 +55,36 @@ func (c *converter) read(p string) (string, error) {
 	return string(text), err
 }
 
-// program reads the package of a process. The error says why a run block cannot do the same.
-func (c *converter) program(s *service) (program, error) {
+// readProcessSpec finds out from a service's package how to run it. An error explains why a run block cannot do the same.
+func (c *converter) readProcessSpec(s *service) (processSpec, error) {
 	if _, err := c.store.Find(s.pkg); err != nil {
-		return program{}, err
+		return processSpec{}, err
 	}
 	switch s.module {
-	case managedProcess:
-		files := slices.DeleteFunc(c.list(s.pkg), func(p string) bool { return path.Ext(p) != ".json" })
-		return c.fromFile(files, ".json", parseManagedProcess)
+	case managedProcessModule:
+		files := slices.DeleteFunc(c.listStoreDir(s.pkg), func(p string) bool { return path.Ext(p) != ".json" })
+		return c.parseSingleFile(files, ".json", parseManagedProcess)
 	case types.SystemdUnit:
-		return c.unitProgram(s)
+		return c.readUnitProcessSpec(s)
 	}
-	return c.legacyProgram(s)
+	return c.readLegacyProcessSpec(s)
 }
 
-// legacyProgram reads a package for the module process. That module expects a daemon. Only its legacy version, which had
-// systemd run the program, expects one in the foreground. A package shows that it is for that version by the files that only it reads.
-func (c *converter) legacyProgram(s *service) (program, error) {
+// readLegacyProcessSpec reads a package for Dysnomia's process module. Only the legacy version of that module, which used systemd, runs programs in
+// the foreground, so the package must contain files that only that version reads.
+func (c *converter) readLegacyProcessSpec(s *service) (processSpec, error) {
 	has := func(name string) bool {
 		_, err := c.store.Find(path.Join(s.pkg, name))
 		return err == nil
 	}
 	if has("etc/dysnomia/process") || !slices.ContainsFunc([]string{"etc/process_config", "etc/socket", "etc/systemd-config"}, has) {
-		return program{}, errDaemon
+		return processSpec{}, errProgramDaemonizes
 	}
-	programs := c.list(s.pkg + "/bin")
+	programs := c.listStoreDir(s.pkg + "/bin")
 	if len(programs) != 1 {
-		return program{}, fmt.Errorf("the service's package has %d programs in bin, not exactly one", len(programs))
+		return processSpec{}, fmt.Errorf("the service's package has %d programs in bin, not exactly one", len(programs))
 	}
-	p := program{command: []string{"bin/" + path.Base(programs[0])}}
+	p := processSpec{command: []string{"bin/" + path.Base(programs[0])}}
 	p.others = slices.DeleteFunc([]string{"dysnomia-support", "etc/process_config", "etc/systemd-config"}, func(name string) bool { return !has(name) })
 	if has("etc/socket") {
 		return c.withSockets(p, s.pkg+"/etc/socket")
@@ -93,23 +93,23 @@ func (c *converter) legacyProgram(s *service) (program, error) {
 	return p, nil
 }
 
-func (c *converter) fromFile(files []string, suffix string, parse func(string) (program, error)) (program, error) {
+func (c *converter) parseSingleFile(files []string, suffix string, parse func(string) (processSpec, error)) (processSpec, error) {
 	if len(files) != 1 || path.Ext(files[0]) != suffix {
-		return program{}, fmt.Errorf("the service's package is not a single *%s file", suffix)
+		return processSpec{}, fmt.Errorf("the service's package is not a single *%s file", suffix)
 	}
-	text, err := c.read(files[0])
+	text, err := c.readStoreFile(files[0])
 	if err != nil {
-		return program{}, err
+		return processSpec{}, err
 	}
 	return parse(text)
 }
 
-func parseManagedProcess(text string) (program, error) {
+func parseManagedProcess(text string) (processSpec, error) {
 	var fields map[string]any
 	d := json.NewDecoder(strings.NewReader(text))
 	d.UseNumber()
 	if err := d.Decode(&fields); err != nil {
-		return program{}, fmt.Errorf("its JSON file: %w", err)
+		return processSpec{}, fmt.Errorf("its JSON file: %w", err)
 	}
 	take := func(name string) []string { defer delete(fields, name); return nixStrings(fields[name]) }
 	one := func(name string) string { return strings.Join(take(name), " ") }
@@ -121,9 +121,9 @@ func parseManagedProcess(text string) (program, error) {
 		args = take("foregroundProcessArgs")
 	}
 	if process == "" {
-		return program{}, errDaemon
+		return processSpec{}, errProgramDaemonizes
 	}
-	p := program{command: append([]string{process}, args...), env: map[string]string{}, dir: one("directory"), umask: one("umask"), user: one("user")}
+	p := processSpec{command: append([]string{process}, args...), env: map[string]string{}, dir: one("directory"), umask: one("umask"), user: one("user")}
 	env, _ := fields["environment"].(map[string]any)
 	for name, value := range env {
 		p.env[name] = strings.Join(nixStrings(value), " ")
@@ -131,7 +131,7 @@ func parseManagedProcess(text string) (program, error) {
 	for _, pkg := range slices.Backward(take("path")) {
 		p.env["PATH"] = pkg + "/bin:" + cmp.Or(p.env["PATH"], "/usr/bin:/bin")
 	}
-	for name, value := range sorted(fields) {
+	for name, value := range sortedEntries(fields) {
 		if strings.Join(nixStrings(value), "") != "" && !slices.Contains([]string{"environment", "name", "instanceName"}, name) {
 			p.others = append(p.others, name)
 		}
@@ -139,7 +139,7 @@ func parseManagedProcess(text string) (program, error) {
 	return p, nil
 }
 
-// nixStrings returns a value, or the elements of a list, as Nix's toString does.
+// nixStrings converts a value, or each element of a list, to a string as Nix's toString does.
 func nixStrings(value any) (out []string) {
 	switch v := value.(type) {
 	case nil:
@@ -156,30 +156,30 @@ func nixStrings(value any) (out []string) {
 }
 
 var (
-	unitWord   = regexp.MustCompile(`(?:'[^']*'|"[^"]*"|\S)+`)
-	unitQuoted = regexp.MustCompile(`'([^']*)'|"([^"]*)"`)
+	unitWordPattern   = regexp.MustCompile(`(?:'[^']*'|"[^"]*"|\S)+`)
+	unitQuotedPattern = regexp.MustCompile(`'([^']*)'|"([^"]*)"`)
 )
 
-// unitSettings yields the assignments in a unit of systemd, whatever their section.
+// unitSettings iterates over the key=value lines of a systemd unit, in all sections.
 func unitSettings(text string) iter.Seq2[string, string] {
 	return func(yield func(key, value string) bool) {
 		for line := range strings.Lines(strings.ReplaceAll(text, "\\\n", " ")) {
 			key, value, _ := strings.Cut(line, "=")
-			if key = strings.TrimSpace(key); identifier.MatchString(key) && !yield(key, strings.TrimSpace(value)) {
+			if key = strings.TrimSpace(key); hclIdentifierPattern.MatchString(key) && !yield(key, strings.TrimSpace(value)) {
 				return
 			}
 		}
 	}
 }
 
-// parseUnit reads a unit of systemd that runs one plain command in the foreground.
-func parseUnit(text string) (program, error) {
-	p := program{env: map[string]string{}}
+// parseUnit parses a systemd unit that runs one plain command in the foreground.
+func parseUnit(text string) (processSpec, error) {
+	p := processSpec{env: map[string]string{}}
 	plain := map[string]*string{"WorkingDirectory": &p.dir, "UMask": &p.umask, "User": &p.user}
 	for key, value := range unitSettings(text) {
-		words := unitWord.FindAllString(value, -1)
+		words := unitWordPattern.FindAllString(value, -1)
 		for i, word := range words {
-			words[i] = unitQuoted.ReplaceAllString(word, "$1$2")
+			words[i] = unitQuotedPattern.ReplaceAllString(word, "$1$2")
 		}
 		switch {
 		case value == "", key == "Description":
@@ -211,7 +211,7 @@ func parseUnit(text string) (program, error) {
 	return p, nil
 }
 
-func (c *converter) run(s *service, p program) string {
+func (c *converter) runBlock(s *service, p processSpec) string {
 	if s.module != types.Process {
 		c.note(Changed, s.name, "the service was a %s, and is now a process with the command and environment from its package", s.module)
 	}
@@ -219,22 +219,22 @@ func (c *converter) run(s *service, p program) string {
 	if len(p.others) > 0 {
 		c.note(LeftOut, s.name, "of its package: %s", strings.Join(p.others, ", "))
 	}
-	text := "run {\ncommand = " + list(c.withoutPasswords(s, p.command)) + "\n"
-	for name, value := range sorted(map[string]string{"dir": p.dir, "umask": p.umask}) {
+	text := "run {\ncommand = " + hclStringList(c.withoutPasswords(s, p.command)) + "\n"
+	for name, value := range sortedEntries(map[string]string{"dir": p.dir, "umask": p.umask}) {
 		if value != "" {
 			text += name + " = " + hcltext.Quote(value) + "\n"
 		}
 	}
-	return text + table("env", c.expressions(s.name, p.env)) + "}\n"
+	return text + hclMapAttribute("env", c.toHCLExpressions(s.name, p.env)) + "}\n"
 }
 
-// fileset reads .dysnomia-fileset. The type fileset shows one directory, so all links must come from the same one.
-func (c *converter) fileset(s *service) (form, error) {
-	text, err := c.read(s.pkg + "/.dysnomia-fileset")
+// convertFileset translates a package's .dysnomia-fileset. The model's fileset type exposes one directory, so all links must point into the same one.
+func (c *converter) convertFileset(s *service) (convertedService, error) {
+	text, err := c.readStoreFile(s.pkg + "/.dysnomia-fileset")
 	if err != nil {
-		return form{}, err
+		return convertedService{}, err
 	}
-	f := form{typ: types.Fileset, noFiles: true, settings: map[string]string{}}
+	f := convertedService{typ: types.Fileset, noFiles: true, settings: map[string]string{}}
 	var link string
 	var dirs []string
 	for line := range strings.Lines(text) {
@@ -248,16 +248,16 @@ func (c *converter) fileset(s *service) (form, error) {
 		case "target":
 			top, alike := strings.CutSuffix(link, path.Join("/", arg, path.Base(link)))
 			below, inside := strings.CutPrefix(top+"/", s.pkg+"/")
-			if !alike || !inside || !f.noFiles && below != f.below {
+			if !alike || !inside || !f.noFiles && below != f.packageSubdir {
 				return f, errors.New("the fileset's links do not mirror one directory of its package")
 			}
-			f.below, f.noFiles = below, false
+			f.packageSubdir, f.noFiles = below, false
 		}
 	}
 	if len(dirs) > 0 {
 		f.settings[types.FilesetStateDirs.String()] = strings.Join(dirs, " ")
 	}
-	if dir, err := c.read(s.pkg + "/.dysnomia-targetdir"); err == nil {
+	if dir, err := c.readStoreFile(s.pkg + "/.dysnomia-targetdir"); err == nil {
 		f.settings[types.FilesetTargetDir.String()] = strings.TrimSpace(dir)
 	}
 	c.note(ToDo, s.name, "the service's targetDir must not exist, because it becomes a link to all files of the package. A service that writes there needs dep.%s.path", s.name)

@@ -10,22 +10,22 @@ import (
 const secretWords = `pass(word|wd|phrase)?|pwd?|secret|token|key|credentials?|masterauth`
 
 var (
-	secretName = regexp.MustCompile(`(?i)passw|secret|token|(` + secretWords + `)\d*$`)
-	// inText finds a password inside a value: in a URL, a DSN of MySQL, an assignment or a long option.
-	inText = regexp.MustCompile(`://[^/\s:]*:\S+@|:\S+@(tcp|unix)\(|(?i:(` + secretWords + `)["']?\s*[=:]\s*[^\s/]|-[\w.]*(` + secretWords + `)\s+[^\s/-])|PRIVATE KEY`)
-	// placeName is the name of a setting that says where a password is.
-	placeName = regexp.MustCompile(`(?i)(file|path|dir)$`)
+	secretNamePattern = regexp.MustCompile(`(?i)passw|secret|token|(` + secretWords + `)\d*$`)
+	// embeddedPasswordPattern finds a password inside a value: in a URL, a MySQL DSN, an assignment or a long option.
+	embeddedPasswordPattern = regexp.MustCompile(`://[^/\s:]*:\S+@|:\S+@(tcp|unix)\(|(?i:(` + secretWords + `)["']?\s*[=:]\s*[^\s/]|-[\w.]*(` + secretWords + `)\s+[^\s/-])|PRIVATE KEY`)
+	// pathNamePattern matches the name of a setting that holds a password's location, not the password itself.
+	pathNamePattern = regexp.MustCompile(`(?i)(file|path|dir)$`)
 )
 
-// isSecret guesses whether a named value is a password or has one in it.
+// isSecret guesses from a setting's name and value whether it is, or contains, a password.
 func isSecret(name, value string) bool {
-	return value != "" && secretName.MatchString(name) && !placeName.MatchString(name) || inText.MatchString(value)
+	return value != "" && secretNamePattern.MatchString(name) && !pathNamePattern.MatchString(name) || embeddedPasswordPattern.MatchString(value)
 }
 
-// expressions returns values as HCL, with a secret in place of each that has a password. owner begins the secrets' names.
-func (c *converter) expressions(owner string, values map[string]string) map[string]string {
+// toHCLExpressions quotes values as HCL, and replaces each that contains a password with a secret, whose name starts with owner.
+func (c *converter) toHCLExpressions(owner string, values map[string]string) map[string]string {
 	out := map[string]string{}
-	for name, value := range sorted(values) {
+	for name, value := range sortedEntries(values) {
 		if out[name] = hcltext.Quote(value); !isSecret(name, value) {
 			continue
 		}
@@ -39,11 +39,11 @@ func (c *converter) expressions(owner string, values map[string]string) map[stri
 	return out
 }
 
-// withoutPasswords returns a command with a mark in place of each argument that has a password.
+// withoutPasswords returns a command in which each argument that contains a password is replaced by REMOVED.
 func (c *converter) withoutPasswords(s *service, command []string) []string {
 	out := []string{command[0]}
 	for i, arg := range command[1:] {
-		if option := command[i]; inText.MatchString(arg) || !inText.MatchString(option) && inText.MatchString(option+" "+arg) {
+		if option := command[i]; embeddedPasswordPattern.MatchString(arg) || !embeddedPasswordPattern.MatchString(option) && embeddedPasswordPattern.MatchString(option+" "+arg) {
 			c.note(ToDo, s.name, "argument %d seems to contain a password, and is written as REMOVED. Pass the password as a secret in env or files", i+1)
 			arg = "REMOVED"
 		}

@@ -41,7 +41,7 @@ func Snapshots(stateDir string) (map[string][]Snapshot, error) {
 		if err != nil || strings.Count(name, "/") != 2 || generation < 1 {
 			return err
 		}
-		target, err := fs.ReadLink(generations, name) // only its last element counts: the directory may have been copied
+		target, err := fs.ReadLink(generations, name) // use only the link target's last element, because the directory may have been copied elsewhere
 		if err != nil {
 			return fmt.Errorf("%s is not a link; copy the directory with cp -a or rsync -a: %w", name, err)
 		}
@@ -59,11 +59,13 @@ func Snapshots(stateDir string) (map[string][]Snapshot, error) {
 	return all, nil
 }
 
-func (s Snapshot) in(part string) string { return filepath.Join(s.stateDir, part, s.Component, s.id) }
+func (s Snapshot) pathIn(part string) string {
+	return filepath.Join(s.stateDir, part, s.Component, s.id)
+}
 
-// payloads has, by type, the file that Dysnomia's module writes, and the name under which ours reads its content.
-// Without that name the content is an archive already.
-var payloads = map[string]struct{ theirs, ours string }{
+// dumpFiles has, for each type, the name of Dysnomia's compressed dump, and the name that Isonomia's module expects for its content. If the second is
+// empty, the content is already a tar archive.
+var dumpFiles = map[string]struct{ theirs, ours string }{
 	types.PostgreSQL: {"dump.pgsql.xz", "dump.sql"},
 	types.MySQL:      {"dump.sql.xz", "dump.sql"},
 	types.Subversion: {"dump.xz", "repository.dump"},
@@ -71,17 +73,17 @@ var payloads = map[string]struct{ theirs, ours string }{
 	types.Process:    {"state.tar.xz", ""},
 }
 
-// Archive is a snapshot that was checked, and can be written as a tar archive for a service.
+// Archive is a validated Dysnomia snapshot that can be written as a tar archive for import.
 type Archive struct {
 	dir  string
-	file string // the compressed file; "": the directory goes as it is
-	name string // of its content in the archive
+	file string // the compressed dump; if empty, the whole directory is archived unchanged
+	name string // the name of the uncompressed dump in the tar archive
 	size int64
 }
 
-// For checks the snapshot, and prepares it for a service of a type.
+// For validates the snapshot, and returns it as an Archive for a service of type typ.
 func (s Snapshot) For(typ string) (Archive, error) {
-	a, payload := Archive{dir: s.in("snapshots")}, payloads[typ]
+	a, payload := Archive{dir: s.pathIn("snapshots")}, dumpFiles[typ]
 	entries, err := os.ReadDir(a.dir)
 	if err != nil {
 		return a, err
@@ -90,7 +92,7 @@ func (s Snapshot) For(typ string) (Archive, error) {
 	}
 	single := len(entries) == 1 && entries[0].Type().IsRegular()
 	if single {
-		if err := s.verify(entries[0].Name()); err != nil {
+		if err := s.verifyChecksum(entries[0].Name()); err != nil {
 			return a, err
 		}
 	}
@@ -101,21 +103,21 @@ func (s Snapshot) For(typ string) (Archive, error) {
 		return a, fmt.Errorf("the snapshot contains %s, which a service of type %s cannot load", entries[0].Name(), typ)
 	}
 	a.file, a.name = payload.theirs, payload.ours
-	if a.size, err = a.unpack(io.Discard); err == nil && a.size == 0 { // Dysnomia does not notice if pg_dump fails
+	if a.size, err = a.unpack(io.Discard); err == nil && a.size == 0 { // Dysnomia stores an empty dump if pg_dump fails
 		err = fmt.Errorf("%s has no content: the dump failed when the snapshot was taken", a.file)
 	}
 	return a, err
 }
 
-// verify compares a snapshot of one file with Dysnomia's checksum. That of several files depends on their order on the disk.
-func (s Snapshot) verify(name string) error {
-	want, err := textfile.ReadFile(s.in("checksums"), textfile.MaxSetting)
+// verifyChecksum checks a single-file snapshot against Dysnomia's checksum. With several files, the checksum depends on their order on disk.
+func (s Snapshot) verifyChecksum(name string) error {
+	want, err := textfile.ReadFile(s.pathIn("checksums"), textfile.MaxSetting)
 	if errors.Is(err, fs.ErrNotExist) {
 		return nil
 	} else if err != nil {
 		return err
 	}
-	f, err := os.Open(filepath.Join(s.in("snapshots"), name))
+	f, err := os.Open(filepath.Join(s.pathIn("snapshots"), name))
 	if err != nil {
 		return err
 	}
@@ -125,13 +127,13 @@ func (s Snapshot) verify(name string) error {
 		return err
 	}
 	if strings.TrimSpace(string(want)) != "sha256:"+hex.EncodeToString(sum.Sum(nil)) {
-		return fmt.Errorf("%s is damaged: it does not match %s", name, s.in("checksums"))
+		return fmt.Errorf("%s is damaged: it does not match %s", name, s.pathIn("checksums"))
 	}
 	return nil
 }
 
-// xzEnd ends every xz stream. The decoder takes a file that is cut between two blocks for complete.
-const xzEnd = "YZ"
+// xzFooterMagic ends every xz stream. It must be checked, because the decoder accepts a file that is cut off between two blocks.
+const xzFooterMagic = "YZ"
 
 func (a Archive) unpack(w io.Writer) (size int64, err error) {
 	f, err := os.Open(filepath.Join(a.dir, a.file))
@@ -146,14 +148,14 @@ func (a Archive) unpack(w io.Writer) (size int64, err error) {
 	if err != nil {
 		return 0, fmt.Errorf("unpack %s: %w", a.file, err)
 	}
-	_, err = f.Seek(-int64(len(xzEnd)), io.SeekEnd)
-	if end, _ := io.ReadAll(f); err != nil || string(end) != xzEnd {
+	_, err = f.Seek(-int64(len(xzFooterMagic)), io.SeekEnd)
+	if end, _ := io.ReadAll(f); err != nil || string(end) != xzFooterMagic {
 		return 0, fmt.Errorf("%s is cut short", a.file)
 	}
 	return size, nil
 }
 
-// Write writes the tar archive.
+// Write writes the snapshot to w as a tar archive.
 func (a Archive) Write(w io.Writer) (err error) {
 	t := tar.NewWriter(w)
 	switch {
@@ -173,11 +175,11 @@ func (a Archive) Write(w io.Writer) (err error) {
 	return t.Close()
 }
 
-// Match returns the snapshots to import, by service. An argument is SERVICE[=CONTAINER/COMPONENT][@GENERATION]. Without any,
-// each of the services gets the newest snapshot of the component with its name, if there is one.
+// Match returns the snapshots to import, by service. Each argument is SERVICE[=CONTAINER/COMPONENT][@GENERATION]. Without arguments, each service
+// gets the newest snapshot of the component with the same name, if there is one.
 func Match(all map[string][]Snapshot, services, args []string) (map[string]Snapshot, error) {
 	alike := map[string][]string{}
-	for component := range sorted(all) {
+	for component := range sortedEntries(all) {
 		name := ModelName(path.Base(component))
 		alike[name] = append(alike[name], component)
 	}

@@ -11,36 +11,36 @@ import (
 	"strings"
 )
 
-// socket is one that systemd opens for a service.
-type socket struct {
+// systemdSocket is a listening socket that systemd opens for a service.
+type systemdSocket struct {
 	port int
 	udp  bool
 }
 
-// socketUnit is what a *.socket file of systemd says.
+// socketUnit holds the parsed settings of a systemd *.socket file.
 type socketUnit struct {
-	sockets []socket // in the order in which the program gets them
-	name    string   // in LISTEN_FDNAMES
-	others  []string // settings that have no counterpart
+	sockets []systemdSocket // in the order in which systemd passes them to the program
+	name    string          // the sockets' name in LISTEN_FDNAMES
+	others  []string        // settings that have no equivalent in the model
 }
 
-// unitProgram reads a package with one service unit, and perhaps a socket unit of the same name. Dysnomia then starts only the socket.
-func (c *converter) unitProgram(s *service) (program, error) {
-	files := slices.DeleteFunc(c.list(s.pkg+"/etc/systemd/system"), func(p string) bool { return path.Ext(p) == ".wants" })
+// readUnitProcessSpec reads a package with one systemd service unit, and optionally a socket unit of the same name, which then activates it.
+func (c *converter) readUnitProcessSpec(s *service) (processSpec, error) {
+	files := slices.DeleteFunc(c.listStoreDir(s.pkg+"/etc/systemd/system"), func(p string) bool { return path.Ext(p) == ".wants" })
 	var socketFile string
 	if len(files) == 2 && files[1] == strings.TrimSuffix(files[0], ".service")+".socket" {
 		socketFile, files = files[1], files[:1]
 	}
-	p, err := c.fromFile(files, ".service", parseUnit)
+	p, err := c.parseSingleFile(files, ".service", parseUnit)
 	if err != nil || socketFile == "" {
 		return p, err
 	}
 	return c.withSockets(p, socketFile)
 }
 
-// withSockets adds the sockets of a socket unit to a program.
-func (c *converter) withSockets(p program, file string) (program, error) {
-	text, err := c.read(file)
+// withSockets returns p with the sockets from a systemd socket unit file.
+func (c *converter) withSockets(p processSpec, file string) (processSpec, error) {
+	text, err := c.readStoreFile(file)
 	if err != nil {
 		return p, err
 	}
@@ -61,7 +61,7 @@ func parseSocketUnit(text string) (u socketUnit, _ error) {
 		case strings.HasPrefix(key, "Listen") && value == "":
 			u.sockets = nil
 		case key == "ListenStream", key == "ListenDatagram":
-			if err := u.listen(key, value); err != nil {
+			if err := u.addListener(key, value); err != nil {
 				return u, err
 			}
 		case key == "FileDescriptorName":
@@ -78,18 +78,18 @@ func parseSocketUnit(text string) (u socketUnit, _ error) {
 	return u, nil
 }
 
-// listen adds the socket of a ListenStream or ListenDatagram. The same port for IPv4 and IPv6 becomes one socket.
-func (u *socketUnit) listen(key, address string) error {
+// addListener adds the socket of a ListenStream or ListenDatagram setting. The same port for IPv4 and IPv6 becomes one socket.
+func (u *socketUnit) addListener(key, address string) error {
 	port, ok := portAtAllAddresses(address)
-	if !ok { // clients have the address built in, and a port block would open it to more of them
+	if !ok { // clients have this address built in, and a port block would expose the port more widely
 		return fmt.Errorf("%s=%s in the service's socket unit is not a port at all addresses", key, address)
 	}
 	udp := key == "ListenDatagram"
-	if slices.Contains(u.sockets, socket{port, !udp}) {
+	if slices.Contains(u.sockets, systemdSocket{port, !udp}) {
 		return fmt.Errorf("the service's socket unit has port %d for both TCP and UDP, but a process inherits only one socket for each number", port)
 	}
-	if !slices.Contains(u.sockets, socket{port, udp}) {
-		u.sockets = append(u.sockets, socket{port, udp})
+	if !slices.Contains(u.sockets, systemdSocket{port, udp}) {
+		u.sockets = append(u.sockets, systemdSocket{port, udp})
 	}
 	return nil
 }
@@ -103,9 +103,9 @@ func portAtAllAddresses(address string) (port int, ok bool) {
 	return port, err == nil && port >= 1 && port <= math.MaxUint16
 }
 
-// onDemand returns the blocks of a service that systemd started at the first connection.
-func (c *converter) onDemand(s *service, p program) (text string) {
-	taken := names{}
+// onDemandBlocks returns the port and on_demand blocks for a service that used systemd's socket activation.
+func (c *converter) onDemandBlocks(s *service, p processSpec) (text string) {
+	taken := uniqueNames{}
 	for _, socket := range p.activation.sockets {
 		body := fmt.Sprintf("assign = %d\n", socket.port)
 		if p.socketIsStdin {
@@ -120,7 +120,7 @@ func (c *converter) onDemand(s *service, p program) (text string) {
 		if p.activation.name != "" && name != p.activation.name {
 			c.note(Changed, s.name, "the name of port %d in LISTEN_FDNAMES is now %s instead of %s", socket.port, name, p.activation.name)
 		}
-		text += block("port", name, body)
+		text += hclBlock("port", name, body)
 	}
 	c.note(Changed, s.name, "the service's socket unit became on_demand. Unlike systemd, Isonomia also stops the program while it is unused; on_demand.idle sets after how long")
 	return text + "on_demand {}\n"

@@ -11,62 +11,62 @@ import (
 	"github.com/isonomia-mesh/isonomia/model/state"
 )
 
-// containers has the settings of containers, by their names.
-type containers map[string]map[string]string
+// containerSettings maps the name of a Disnix container (a server that hosts services) to its settings.
+type containerSettings map[string]map[string]string
 
-// target is a machine of the infrastructure.
+// target is a machine in Disnix's infrastructure model. It becomes a node.
 type target struct {
-	was, name  string // in Disnix, and in the model
-	system     string // as Nix names it
-	properties map[string]string
-	containers containers
+	disnixName, name string // the name in Disnix, and the name in the model
+	system           string // the Nix system, such as x86_64-linux
+	properties       map[string]string
+	containers       containerSettings
 }
 
-// service joins the entries that a manifest has for one name: one for each platform.
+// service is a Disnix service. It merges the manifest's entries for one name, of which there is one per platform.
 type service struct {
-	was, name             string
+	disnixName, name      string
 	module, pkg           string
-	provides              containers
-	dependsOn, connectsTo []mapping
-	mappings              []mapping
+	provides              containerSettings
+	dependsOn, connectsTo []serviceMapping
+	mappings              []serviceMapping
 	deployState           bool
 }
 
-// mapping is a service in a container of a target.
-type mapping struct {
+// serviceMapping is Disnix's assignment of a service to a container on a target machine.
+type serviceMapping struct {
 	service   *service
 	pkg       string
 	target    *target
 	container string
-	provider  *service // nil: the target has the container
+	provider  *service // the service that provides the container, or nil if the target itself does
 }
 
-func (m mapping) settings() map[string]string {
+func (m serviceMapping) settings() map[string]string {
 	if m.provider != nil {
 		return m.provider.provides[m.container]
 	}
 	return m.target.containers[m.container]
 }
 
-// system is what a manifest describes, by Disnix's names.
-type system struct {
+// disnixSystem holds the targets and services of a Disnix manifest, keyed by their Disnix names.
+type disnixSystem struct {
 	targets  map[string]*target
 	services map[string]*service
-	entries  map[string]mapping // service and pkg, by hash
+	entries  map[string]serviceMapping // each manifest entry's service and package, by the entry's hash
 }
 
-func readSystem(root *element) (*system, error) {
-	s := &system{map[string]*target{}, map[string]*service{}, map[string]mapping{}}
-	for _, e := range root.child("infrastructure").all() {
+func readSystem(root *xmlElement) (*disnixSystem, error) {
+	s := &disnixSystem{map[string]*target{}, map[string]*service{}, map[string]serviceMapping{}}
+	for _, e := range root.child("infrastructure").readAllChildren() {
 		if s.targets[e.key()] != nil {
 			return nil, e.errorf("target %q appears twice in the manifest", e.key())
 		}
-		s.targets[e.key()] = &target{was: e.key(), system: e.text("system"), properties: e.child("properties").values(","), containers: readContainers(e.child("containers"))}
-		for _, tag := range coordinatorOnly {
+		s.targets[e.key()] = &target{disnixName: e.key(), system: e.text("system"), properties: e.child("properties").values(","), containers: readContainers(e.child("containers"))}
+		for _, tag := range coordinatorOnlyTags {
 			e.child(tag)
 		}
 	}
-	entries := root.child("services").all()
+	entries := root.child("services").readAllChildren()
 	if len(entries) == 0 {
 		return nil, root.errorf("the manifest has no services")
 	}
@@ -79,19 +79,19 @@ func readSystem(root *element) (*system, error) {
 	for _, e := range entries {
 		svc := s.entries[e.key()].service
 		err = cmp.Or(err,
-			s.eachMapping(e.child("dependsOn"), func(m mapping) { svc.dependsOn = append(svc.dependsOn, m) }),
-			s.eachMapping(e.child("connectsTo"), func(m mapping) { svc.connectsTo = append(svc.connectsTo, m) }))
+			s.eachMapping(e.child("dependsOn"), func(m serviceMapping) { svc.dependsOn = append(svc.dependsOn, m) }),
+			s.eachMapping(e.child("connectsTo"), func(m serviceMapping) { svc.connectsTo = append(svc.connectsTo, m) }))
 	}
 	return s, cmp.Or(err,
-		s.eachMapping(root.child("serviceMappings"), func(m mapping) { m.service.mappings = append(m.service.mappings, m) }),
-		s.eachMapping(root.child("snapshotMappings"), func(m mapping) { m.service.deployState = true }))
+		s.eachMapping(root.child("serviceMappings"), func(m serviceMapping) { m.service.mappings = append(m.service.mappings, m) }),
+		s.eachMapping(root.child("snapshotMappings"), func(m serviceMapping) { m.service.deployState = true }))
 }
 
-// coordinatorOnly are the elements of a target that say how Disnix reaches it.
-var coordinatorOnly = []string{"clientInterface", "numOfCores", "targetProperty"}
+// coordinatorOnlyTags are the XML elements of a target that only tell Disnix how to reach it, and that are not converted.
+var coordinatorOnlyTags = []string{"clientInterface", "numOfCores", "targetProperty"}
 
-func readContainers(e *element) containers {
-	out := containers{}
+func readContainers(e *xmlElement) containerSettings {
+	out := containerSettings{}
 	for _, c := range e.children {
 		if out[c.key()] == nil {
 			out[c.key()], c.read = c.values(" "), true
@@ -100,26 +100,26 @@ func readContainers(e *element) containers {
 	return out
 }
 
-func (s *system) addService(e *element) error {
-	svc := &service{was: e.text("name"), module: e.text("type"), pkg: e.text("pkg"), provides: readContainers(e.child("providesContainers"))}
-	first := cmp.Or(s.services[svc.was], svc)
+func (s *disnixSystem) addService(e *xmlElement) error {
+	svc := &service{disnixName: e.text("name"), module: e.text("type"), pkg: e.text("pkg"), provides: readContainers(e.child("providesContainers"))}
+	first := cmp.Or(s.services[svc.disnixName], svc)
 	switch {
-	case svc.was == "" || svc.module == "":
+	case svc.disnixName == "" || svc.module == "":
 		return e.errorf("a service needs a <name> and a <type>")
 	case storepath.Entry(svc.pkg) == "":
-		return e.errorf("the <pkg> of service %q, %q, is not a path in %s", svc.was, svc.pkg, storepath.Dir)
+		return e.errorf("the <pkg> of service %q, %q, is not a path in %s", svc.disnixName, svc.pkg, storepath.Dir)
 	case s.entries[e.key()].service != nil || first.module != svc.module:
-		return e.errorf("service %q appears twice in the manifest", svc.was)
+		return e.errorf("service %q appears twice in the manifest", svc.disnixName)
 	}
-	s.services[svc.was], s.entries[e.key()] = first, mapping{service: first, pkg: svc.pkg}
+	s.services[svc.disnixName], s.entries[e.key()] = first, serviceMapping{service: first, pkg: svc.pkg}
 	return nil
 }
 
-func (s *system) eachMapping(list *element, do func(mapping)) error {
-	for _, e := range list.all() {
+func (s *disnixSystem) eachMapping(list *xmlElement, do func(serviceMapping)) error {
+	for _, e := range list.readAllChildren() {
 		m, provider := s.entries[e.text("service")], e.text("containerProvidedByService")
 		m.target, m.container, m.provider = s.targets[e.text("target")], e.text("container"), s.entries[provider].service
-		e.child("component") // it follows from pkg
+		e.child("component") // mark it as read; the component's name follows from the package
 		switch {
 		case m.service == nil:
 			return e.errorf("there is no service %q", e.text("service"))
@@ -133,8 +133,8 @@ func (s *system) eachMapping(list *element, do func(mapping)) error {
 	return nil
 }
 
-// nodes returns the model's names for the targets of mappings.
-func nodes(mappings []mapping) (names []string) {
+// nodeNames returns the sorted, distinct node names of the mappings' targets.
+func nodeNames(mappings []serviceMapping) (names []string) {
 	for _, m := range mappings {
 		names = append(names, m.target.name)
 	}
@@ -142,34 +142,34 @@ func nodes(mappings []mapping) (names []string) {
 	return slices.Compact(names)
 }
 
-const maxName = 63
+const maxNameLength = 63
 
-var notInName = regexp.MustCompile(`[^a-z0-9-]+`)
+var invalidNameCharPattern = regexp.MustCompile(`[^a-z0-9-]+`)
 
-// ModelName returns a valid name for a model. It agrees with isonomia ids import.
+// ModelName converts a Disnix name to a valid model name, in the same way as "isonomia ids import".
 func ModelName(was string) string {
-	name := notInName.ReplaceAllString(strings.ToLower(strings.ReplaceAll(was, "_", "-")), "-")
-	return cmp.Or(strings.Trim(name[:min(len(name), maxName)], "-"), "unnamed")
+	name := invalidNameCharPattern.ReplaceAllString(strings.ToLower(strings.ReplaceAll(was, "_", "-")), "-")
+	return cmp.Or(strings.Trim(name[:min(len(name), maxNameLength)], "-"), "unnamed")
 }
 
-// names gives out distinct names. It has the last suffix that was tried for each.
-type names map[string]int
+// uniqueNames hands out distinct model names. It maps each name in use to the last numeric suffix tried for it.
+type uniqueNames map[string]int
 
-func (taken names) add(was string) string {
+func (taken uniqueNames) add(was string) string {
 	base := ModelName(was)
 	name := base
 	for taken[name] > 0 {
 		taken[base]++
 		suffix := fmt.Sprint("-", taken[base])
-		name = base[:min(len(base), maxName-len(suffix))] + suffix
+		name = base[:min(len(base), maxNameLength-len(suffix))] + suffix
 	}
 	taken[name] = 1
 	return name
 }
 
-// rename returns the model's names for the keys of m. A key that is valid stays as it is.
-func rename[V any](m map[string]V) map[string]string {
-	out, taken := map[string]string{}, names{}
+// assignModelNames returns a distinct model name for each key of m. Keys that are already valid keep their names.
+func assignModelNames[V any](m map[string]V) map[string]string {
+	out, taken := map[string]string{}, uniqueNames{}
 	for _, valid := range []bool{true, false} {
 		for _, was := range state.SortedKeys(m) {
 			if valid == (ModelName(was) == was) {

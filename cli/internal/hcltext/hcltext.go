@@ -1,4 +1,4 @@
-// Package hcltext writes any text as a string of HCL, for commands that generate models.
+// Package hcltext quotes arbitrary text as an HCL string, for commands that generate models.
 package hcltext
 
 import (
@@ -7,10 +7,10 @@ import (
 	"unicode"
 )
 
-// Quote returns an HCL string with exactly this text.
+// Quote returns an HCL string literal whose value is exactly text.
 func Quote(text string) string { return `"` + Escape(text) + `"` }
 
-// Escape is Quote without the marks. Unlike hclwrite it copes with "$${", and an interpolation may follow its result.
+// Escape is like Quote, without the quotation marks. Unlike hclwrite it handles "$${", and its result may be followed by an interpolation.
 func Escape(text string) string {
 	var b strings.Builder
 	for i, r := range text {

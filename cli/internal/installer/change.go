@@ -26,8 +26,8 @@ import (
 	"github.com/isonomia-mesh/isonomia/node/api"
 )
 
-// change takes all steps, or undoes them.
-func (i *installer) change(ctx context.Context, req provision.Request) (provision.Facts, error) {
+// applyChange runs the steps of an installation or upgrade, undoes them if one fails, and returns the machine's new facts.
+func (i *installer) applyChange(ctx context.Context, req provision.Request) (provision.Facts, error) {
 	if i.echo != nil {
 		i.echo.Close()
 	}
@@ -44,7 +44,7 @@ func (i *installer) change(ctx context.Context, req provision.Request) (provisio
 	return i.inspect(ctx)
 }
 
-func (i *installer) take(ctx context.Context, req provision.Request) (err error) {
+func (i *installer) runSteps(ctx context.Context, req provision.Request) (err error) {
 	for _, step := range req.Steps {
 		switch step {
 		case provision.StepInstall:
@@ -54,7 +54,7 @@ func (i *installer) take(ctx context.Context, req provision.Request) (err error)
 		case provision.StepCloseNodePorts:
 			err = i.closeNodePorts()
 		case provision.StepBootstrap, provision.StepJoin:
-			err = i.prepare(ctx, step, req)
+			err = i.prepareFirstStart(ctx, step, req)
 		case provision.StepStart:
 			err = i.start(ctx)
 		case provision.StepRestart:
@@ -71,9 +71,10 @@ func (i *installer) take(ctx context.Context, req provision.Request) (err error)
 
 const journalHint = "see journalctl -u isonomia on that machine"
 
-// setUp leaves the node's key even after a failure: the cluster may have admitted it, and would refuse another under its name.
+// setUp installs a node, and undoes that on failure. It keeps the node's key, because the cluster may already have admitted it, and would reject
+// another key under the same name.
 func (i *installer) setUp(ctx context.Context, req provision.Request) error {
-	err := i.take(ctx, req)
+	err := i.runSteps(ctx, req)
 	if err == nil {
 		return nil
 	}
@@ -84,32 +85,32 @@ func (i *installer) setUp(ctx context.Context, req provision.Request) error {
 	for _, undo := range slices.Backward(i.undo) {
 		left = errors.Join(left, undo())
 	}
-	if left = errors.Join(left, run(ctx, "systemctl", "daemon-reload")); left != nil {
+	if left = errors.Join(left, runCommand(ctx, "systemctl", "daemon-reload")); left != nil {
 		return fmt.Errorf("%w\nThe installation could not be undone completely: %w", err, left)
 	}
 	return provision.Failf("", "%v\nThe installation was undone.", err)
 }
 
-// upgrade puts the former program back if the new one does not come up.
+// upgrade installs the new program, and restores the previous one if the new agent does not start.
 func (i *installer) upgrade(ctx context.Context, req provision.Request) error {
 	i.pid = node.FindAgent(i.cfg.Dir).PID
-	former, err := os.Open(programOf(i.pid))
+	former, err := os.Open(executableOfProcess(i.pid))
 	if err != nil {
-		return i.take(ctx, req) // no agent runs
+		return i.runSteps(ctx, req) // no agent is running, so there is nothing to roll back to
 	}
 	defer former.Close()
-	if err = i.take(ctx, req); err == nil {
+	if err = i.runSteps(ctx, req); err == nil {
 		return nil
 	}
 	var back error
 	hint := journalHint
-	if identify(ctx, i.Installed) != i.facts.Running {
-		if back = replace(i.Installed, former, 0o755); i.Format != provision.Plain {
+	if identifyProgram(ctx, i.Installed) != i.facts.Running {
+		if back = replaceFile(i.Installed, former, 0o755); i.Format != provision.Plain {
 			hint += "; the machine's package manager may list the new version until an upgrade succeeds"
 		}
 	}
 	if back == nil && node.FindAgent(i.cfg.Dir).PID != i.pid {
-		back = i.launch(ctx, "restart")
+		back = i.startUnitAndWait(ctx, "restart")
 	}
 	if back != nil {
 		return provision.Failf(hint, "%v\nRolling back to version %s failed too: %v", err, i.facts.Running.Version, back)
@@ -124,8 +125,8 @@ func (i *installer) install(ctx context.Context) (err error) {
 			return err
 		}
 		defer program.Close()
-		i.Installed = cmp.Or(i.Installed, localPath)
-		return i.write(i.Installed, program, 0o755)
+		i.Installed = cmp.Or(i.Installed, localBinaryPath)
+		return i.writeFileWithUndo(i.Installed, program, 0o755)
 	}
 	add, remove := []string{"dpkg", "--install", "--force-confold", "--force-confmiss"}, "--purge"
 	if exists(configFile) {
@@ -134,13 +135,13 @@ func (i *installer) install(ctx context.Context) (err error) {
 	if i.Format == provision.RPM {
 		add, remove = []string{"rpm", "--upgrade", "--oldpackage", "--replacepkgs"}, "--erase"
 	}
-	i.Installed = packagePath
-	wait.Retry(ctx, commandTimeout, time.Second, func() bool { // a new machine often installs its updates at this time
-		err = run(ctx, add[0], append(add[1:], i.Package)...)
+	i.Installed = packagedBinaryPath
+	wait.Retry(ctx, commandTimeout, time.Second, func() bool { // retry, because a new machine's automatic updates often hold the package manager's lock
+		err = runCommand(ctx, add[0], append(add[1:], i.Package)...)
 		return err == nil || !strings.Contains(err.Error(), "locked by another process") && !strings.Contains(err.Error(), "temporarily unavailable")
 	})
-	if exists(packagePath) {
-		i.undo = append(i.undo, func() error { return run(ctx, add[0], remove, "isonomia") })
+	if exists(packagedBinaryPath) {
+		i.undo = append(i.undo, func() error { return runCommand(ctx, add[0], remove, "isonomia") })
 	}
 	return err
 }
@@ -151,17 +152,17 @@ func (i *installer) configure(ctx context.Context) error {
 	if missing {
 		text, err = []byte("# Settings of this node: see isonomia agent --help. They apply after systemctl restart isonomia.\n"), nil
 	}
-	if err == nil && (missing && !i.facts.HasUnit || i.addition != "") {
-		err = i.write(configFile, strings.NewReader(string(text)+"\n"+i.addition), 0o644)
+	if err == nil && (missing && !i.facts.HasUnit || i.configAddition != "") {
+		err = i.writeFileWithUndo(configFile, strings.NewReader(string(text)+"\n"+i.configAddition), 0o644)
 	}
 	if err != nil || i.facts.HasUnit || i.Format != provision.Plain {
 		return err
 	}
-	printed, err := output(ctx, "", i.Installed, "agent", "--config", configFile, "--print-unit")
+	printed, err := commandOutput(ctx, "", i.Installed, "agent", "--config", configFile, "--print-unit")
 	if err != nil {
 		return err
 	}
-	return i.write(unitFile, strings.NewReader(printed), 0o644)
+	return i.writeFileWithUndo(unitFile, strings.NewReader(printed), 0o644)
 }
 
 func (i *installer) closeNodePorts() error {
@@ -169,11 +170,11 @@ func (i *installer) closeNodePorts() error {
 	if err != nil && !errors.Is(err, fs.ErrNotExist) {
 		return err
 	}
-	return i.write(configFile, strings.NewReader(string(text)+"\nclose_node_ports = true\n"), 0o644)
+	return i.writeFileWithUndo(configFile, strings.NewReader(string(text)+"\nclose_node_ports = true\n"), 0o644)
 }
 
-// prepare tells the next agent to bootstrap or to join.
-func (i *installer) prepare(ctx context.Context, step provision.Step, req provision.Request) error {
+// prepareFirstStart runs "agent --prepare", so that the agent's next start creates or joins a cluster.
+func (i *installer) prepareFirstStart(ctx context.Context, step provision.Step, req provision.Request) error {
 	args := []string{"agent", "--prepare", "--data=" + i.cfg.Dir}
 	if file := cmp.Or(i.file, configFile); exists(file) {
 		args = append(args, "--config="+file)
@@ -186,22 +187,22 @@ func (i *installer) prepare(ctx context.Context, step provision.Step, req provis
 	for _, peer := range req.Peers {
 		args = append(args, "--join="+peer)
 	}
-	if i.facts.HasUnit { // its agent may be trying with an old token
-		if err := run(ctx, "systemctl", "stop", unit); err != nil {
+	if i.facts.HasUnit { // stop the unit, because its agent may still be trying to join with an old token
+		if err := runCommand(ctx, "systemctl", "stop", unitName); err != nil {
 			return err
 		}
 	}
-	i.undo = append(i.undo, func() error { return os.RemoveAll(i.inDir("next-start.json")) })
-	_, err := output(ctx, req.Token, i.Installed, args...)
+	i.undo = append(i.undo, func() error { return os.RemoveAll(i.dataPath("next-start.json")) })
+	_, err := commandOutput(ctx, req.Token, i.Installed, args...)
 	return err
 }
 
 func (i *installer) start(ctx context.Context) error {
-	if err := run(ctx, "systemctl", "enable", unit); err != nil { // that reloads the units, too
+	if err := runCommand(ctx, "systemctl", "enable", unitName); err != nil { // enable also reloads the unit files
 		return err
 	}
-	i.undo = append(i.undo, func() error { return run(ctx, "systemctl", "disable", "--now", unit) })
-	return i.launch(ctx, "start")
+	i.undo = append(i.undo, func() error { return runCommand(ctx, "systemctl", "disable", "--now", unitName) })
+	return i.startUnitAndWait(ctx, "start")
 }
 
 func (i *installer) restart(ctx context.Context) error {
@@ -209,38 +210,38 @@ func (i *installer) restart(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	if u["MainPID"] != strconv.Itoa(i.pid) { // the package has restarted it
-		return i.launch(ctx, "start")
+	if u["MainPID"] != strconv.Itoa(i.pid) { // the package's install script has already restarted the agent
+		return i.startUnitAndWait(ctx, "start")
 	}
-	return i.launch(ctx, "restart")
+	return i.startUnitAndWait(ctx, "restart")
 }
 
-// launch starts or restarts the unit, and waits until its agent answers or has ended.
-func (i *installer) launch(ctx context.Context, verb string) error {
-	_ = run(ctx, "systemctl", "reset-failed", unit) // fails for a unit that never ran
-	if err := run(ctx, "systemctl", verb, unit); err != nil {
+// startUnitAndWait starts or restarts the systemd unit, and waits until its agent answers or exits.
+func (i *installer) startUnitAndWait(ctx context.Context, verb string) error {
+	_ = runCommand(ctx, "systemctl", "reset-failed", unitName) // ignore the error, which occurs if the unit has never run
+	if err := runCommand(ctx, "systemctl", verb, unitName); err != nil {
 		return err
 	}
 	u, err := unitState(ctx)
 	if err != nil {
 		return err
 	}
-	client := api.NewClient(i.inDir(locate.SocketName))
+	client := api.NewClient(i.dataPath(locate.SocketName))
 	defer client.Close()
-	wait.Retry(ctx, startWithin, pollEvery, func() bool {
+	wait.Retry(ctx, agentStartTimeout, pollInterval, func() bool {
 		_, err = client.Version(ctx)
 		return err == nil || !exists("/proc/"+u["MainPID"])
 	})
 	if err == nil {
 		return nil
 	}
-	_ = run(ctx, "journalctl", "--sync") // without a journal, the message is shorter
-	log, _ := output(ctx, "", "journalctl", "--unit="+unit, "--lines=6", "--output=cat", "--quiet")
+	_ = runCommand(ctx, "journalctl", "--sync") // without a journal, the error message just has no log lines
+	log, _ := commandOutput(ctx, "", "journalctl", "--unit="+unitName, "--lines=6", "--output=cat", "--quiet")
 	return fmt.Errorf("the Isonomia agent did not start\n%s", strings.TrimSpace(words.Indent(log, "| ")))
 }
 
-// write replaces a file, and notes how to undo that. A file that exists keeps its mode.
-func (i *installer) write(path string, content io.Reader, mode fs.FileMode) error {
+// writeFileWithUndo replaces a file, and records how to undo that. An existing file keeps its mode.
+func (i *installer) writeFileWithUndo(path string, content io.Reader, mode fs.FileMode) error {
 	if dir := filepath.Dir(path); !exists(dir) {
 		if err := os.MkdirAll(dir, 0o755); err != nil {
 			return err
@@ -249,21 +250,21 @@ func (i *installer) write(path string, content io.Reader, mode fs.FileMode) erro
 	}
 	undo := func() error { return os.Remove(path) }
 	if info, err := os.Stat(path); err == nil {
-		former, err := os.Open(path) // it stays open, for that keeps its content
+		former, err := os.Open(path) // keeping the old file open preserves its content for the undo
 		if err != nil {
 			return err
 		}
 		mode = info.Mode().Perm() | mode&0o111
-		undo = func() error { return replace(path, former, info.Mode().Perm()) }
+		undo = func() error { return replaceFile(path, former, info.Mode().Perm()) }
 	}
-	if err := replace(path, content, mode); err != nil {
+	if err := replaceFile(path, content, mode); err != nil {
 		return err
 	}
 	i.undo = append(i.undo, undo)
 	return nil
 }
 
-func replace(path string, content io.Reader, mode fs.FileMode) error {
+func replaceFile(path string, content io.Reader, mode fs.FileMode) error {
 	durable.Sweep(path)
 	return durable.Replace(path, mode, func(f *os.File) error {
 		_, err := io.Copy(f, content)

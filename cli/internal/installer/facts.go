@@ -26,9 +26,9 @@ import (
 	"github.com/isonomia-mesh/isonomia/node/trust"
 )
 
-// unitState returns properties of the unit.
+// unitState returns selected properties of Isonomia's systemd unit, from systemctl show.
 func unitState(ctx context.Context) (map[string]string, error) {
-	out, err := output(ctx, "", "systemctl", "show", "--property=LoadState,UnitFileState,MainPID,KillMode,ExecStart", unit)
+	out, err := commandOutput(ctx, "", "systemctl", "show", "--property=LoadState,UnitFileState,MainPID,KillMode,ExecStart", unitName)
 	properties := map[string]string{}
 	for line := range strings.Lines(out) {
 		key, value, _ := strings.Cut(strings.TrimSpace(line), "=")
@@ -37,8 +37,8 @@ func unitState(ctx context.Context) (map[string]string, error) {
 	return properties, err
 }
 
-// commandLine returns that of the unit's agent, or of the one that would be set up.
-func commandLine(u map[string]string) []string {
+// agentCommandLine returns the arguments of the unit's agent: those it runs with, or else those it would be started with.
+func agentCommandLine(u map[string]string) []string {
 	if line, err := os.ReadFile("/proc/" + u["MainPID"] + "/cmdline"); err == nil && len(line) > 0 {
 		return strings.Split(string(line), "\x00")
 	}
@@ -58,17 +58,17 @@ func (i *installer) inspect(ctx context.Context) (f provision.Facts, err error) 
 		return f, err
 	}
 	if u["LoadState"] == "masked" {
-		return f, provision.Failf("systemctl unmask isonomia", "the systemd unit %s is masked", unit)
+		return f, provision.Failf("systemctl unmask isonomia", "the systemd unit %s is masked", unitName)
 	}
-	if i.cfg, i.file, err = i.parse(doctor.Process{Args: commandLine(u), WorkDir: "/"}); err != nil {
+	if i.cfg, i.file, err = i.parse(doctor.Process{Args: agentCommandLine(u), WorkDir: "/"}); err != nil {
 		return f, err
 	}
 	agent := node.FindAgent(i.cfg.Dir)
-	f = provision.Facts{Dir: i.cfg.Dir, Left: exists(i.inDir("left")), HasUnit: u["LoadState"] == "loaded", Enabled: u["UnitFileState"] == "enabled",
+	f = provision.Facts{Dir: i.cfg.Dir, Left: exists(i.dataPath("left")), HasUnit: u["LoadState"] == "loaded", Enabled: u["UnitFileState"] == "enabled",
 		Runs: agent.Runs, ByHand: agent.Runs && strconv.Itoa(agent.PID) != u["MainPID"],
 		StopsServices: i.cfg.StopServices || i.cfg.BackWithin == 0 || u["KillMode"] != "process",
-		Offered:       identify(ctx, i.Offered), Installed: identify(ctx, i.Installed), Running: identify(ctx, programOf(agent.PID))}
-	f.Maintains, f.PackageManager, f.LacksRuntime, f.KeepData = true, packageManager(), firstProgram("runc", "crun") == "", whyKeep(i.cfg.Dir)
+		Offered:       identifyProgram(ctx, i.Offered), Installed: identifyProgram(ctx, i.Installed), Running: identifyProgram(ctx, executableOfProcess(agent.PID))}
+	f.Maintains, f.PackageManager, f.LacksRuntime, f.KeepData = true, packageManager(), firstInstalledProgram("runc", "crun") == "", reasonToKeepDataDir(i.cfg.Dir)
 	if f.Offered.Version == "" {
 		return f, errors.New("the program to install does not report its version")
 	}
@@ -76,31 +76,31 @@ func (i *installer) inspect(ctx context.Context) (f provision.Facts, err error) 
 		return f, err
 	}
 	if f.Cluster == "" {
-		f.Firewall, f.PortsUnset = node.ActiveFirewall(ctx), i.portsUnset(f.HasUnit)
+		f.Firewall, f.PortsUnset = node.ActiveFirewall(ctx), i.isCloseNodePortsUnset(f.HasUnit)
 	}
-	err = i.nameAndAddress(&f)
+	err = i.resolveNameAndAddress(&f)
 	i.facts, i.pid = f, agent.PID
 	return f, err
 }
 
-// portsSetting matches the line of a configuration file that has close_node_ports, with any value.
-var portsSetting = regexp.MustCompile(`(?m)^\s*close_node_ports\s*=`)
+// closeNodePortsPattern matches a line of the configuration file that sets close_node_ports, to any value.
+var closeNodePortsPattern = regexp.MustCompile(`(?m)^\s*close_node_ports\s*=`)
 
-func (i *installer) portsUnset(hasUnit bool) bool {
-	text, _ := textfile.ReadFile(configFile, textfile.MaxSetting) // a missing file has no setting
-	return !i.cfg.CloseNodePorts && !portsSetting.Match(text) && (!hasUnit || i.file == configFile)
+func (i *installer) isCloseNodePortsUnset(hasUnit bool) bool {
+	text, _ := textfile.ReadFile(configFile, textfile.MaxSetting) // treat a missing file as empty
+	return !i.cfg.CloseNodePorts && !closeNodePortsPattern.Match(text) && (!hasUnit || i.file == configFile)
 }
 
-func programOf(pid int) string { return fmt.Sprintf("/proc/%d/exe", pid) }
+func executableOfProcess(pid int) string { return fmt.Sprintf("/proc/%d/exe", pid) }
 
-// identify leaves out what it cannot learn: a damaged program is one to replace.
-func identify(ctx context.Context, path string) (p provision.Program) {
+// identifyProgram returns an isonomia binary's version and hash. Unknown fields stay empty, so that a damaged binary gets replaced.
+func identifyProgram(ctx context.Context, path string) (p provision.Program) {
 	f, err := os.Open(path)
 	if err != nil {
 		return p
 	}
 	defer f.Close()
-	out, _ := output(ctx, "", path, "version", "--json", "--node", os.DevNull)
+	out, _ := commandOutput(ctx, "", path, "version", "--json", "--node", os.DevNull)
 	_ = json.Unmarshal([]byte(out), &p)
 	sum := sha256.New()
 	if _, err := io.Copy(sum, f); err == nil {
@@ -109,10 +109,10 @@ func identify(ctx context.Context, path string) (p provision.Program) {
 	return p
 }
 
-func (i *installer) isMember() bool { return exists(i.inDir("cluster.json")) }
+func (i *installer) isMember() bool { return exists(i.dataPath("cluster.json")) }
 
 func (i *installer) readIdentity(f *provision.Facts) error {
-	if key := i.inDir("node.key"); exists(key) {
+	if key := i.dataPath("node.key"); exists(key) {
 		id, err := mesh.LoadIdentityFile(key)
 		if err != nil {
 			return err
@@ -122,15 +122,15 @@ func (i *installer) readIdentity(f *provision.Facts) error {
 	if !i.isMember() {
 		return nil
 	}
-	cluster, err := trust.Load(i.inDir("cluster.json"))
+	cluster, err := trust.Load(i.dataPath("cluster.json"))
 	if err == nil {
 		f.Cluster, f.Name = cluster.Get().ID, cluster.Get().Name
 	}
 	return err
 }
 
-// nameAndAddress foresees the agent's choices, and notes what its configuration needs for those of the request.
-func (i *installer) nameAndAddress(f *provision.Facts) error {
+// resolveNameAndAddress predicts the node's name and address, and records the configuration lines needed for those that the user requested.
+func (i *installer) resolveNameAndAddress(f *provision.Facts) error {
 	hostname, err := os.Hostname()
 	if err != nil {
 		return err
@@ -150,19 +150,19 @@ func (i *installer) nameAndAddress(f *provision.Facts) error {
 	if _, _, err := net.SplitHostPort(i.Advertise); err != nil && i.Advertise != "" {
 		i.Advertise = net.JoinHostPort(strings.Trim(i.Advertise, "[]"), port)
 	}
-	i.addition = ""
+	i.configAddition = ""
 	if i.Name != "" && i.cfg.Name == "" && f.Cluster == "" {
-		i.cfg.Name, i.addition = i.Name, fmt.Sprintf("name = %q\n", i.Name)
+		i.cfg.Name, i.configAddition = i.Name, fmt.Sprintf("name = %q\n", i.Name)
 	}
 	if i.Advertise != "" && i.cfg.Advertise == "" && f.Cluster == "" {
-		i.cfg.Advertise, i.addition = i.Advertise, i.addition+fmt.Sprintf("advertise = %q\n", i.Advertise)
+		i.cfg.Advertise, i.configAddition = i.Advertise, i.configAddition+fmt.Sprintf("advertise = %q\n", i.Advertise)
 	}
 	f.Name, f.Address = cmp.Or(f.Name, i.cfg.Name, hostname), cmp.Or(i.cfg.Advertise, net.JoinHostPort(host, port))
 	switch {
 	case i.Advertise != "" && i.Advertise != f.Address:
-		return provision.Failf("change the advertise setting in "+cmp.Or(i.file, unit)+" on that machine", "the node on this machine already has the address %s", f.Address)
-	case i.addition != "" && f.HasUnit && i.file != configFile:
-		return provision.Failf("set the node's name and address in that systemd unit, or remove the unit", "the machine's systemd unit %s does not read %s, so the node cannot be given a name or an address", unit, configFile)
+		return provision.Failf("change the advertise setting in "+cmp.Or(i.file, unitName)+" on that machine", "the node on this machine already has the address %s", f.Address)
+	case i.configAddition != "" && f.HasUnit && i.file != configFile:
+		return provision.Failf("set the node's name and address in that systemd unit, or remove the unit", "the machine's systemd unit %s does not read %s, so the node cannot be given a name or an address", unitName, configFile)
 	}
 	return nil
 }

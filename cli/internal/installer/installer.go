@@ -1,6 +1,7 @@
 //go:build linux
 
-// Package installer is the end of package provision that runs on a machine, as root, in a temporary directory.
+// Package installer installs, upgrades and removes Isonomia on one machine. Package provision starts it there over ssh, as root, from a temporary
+// directory, and sends it requests.
 package installer
 
 import (
@@ -31,39 +32,39 @@ import (
 )
 
 const (
-	unit        = "isonomia.service"
-	unitFile    = "/etc/systemd/system/" + unit
-	configFile  = "/etc/isonomia/agent.hcl"
-	localPath   = "/usr/local/bin/isonomia"
-	packagePath = "/usr/bin/isonomia"
-	lockFile    = "/run/isonomia-installer.lock"
+	unitName           = "isonomia.service"
+	unitFile           = "/etc/systemd/system/" + unitName
+	configFile         = "/etc/isonomia/agent.hcl"
+	localBinaryPath    = "/usr/local/bin/isonomia"
+	packagedBinaryPath = "/usr/bin/isonomia"
+	lockFile           = "/run/isonomia-installer.lock"
 
-	commandTimeout = 5 * time.Minute
-	startWithin    = 90 * time.Second
-	pollEvery      = 200 * time.Millisecond
+	commandTimeout    = 5 * time.Minute
+	agentStartTimeout = 90 * time.Second
+	pollInterval      = 200 * time.Millisecond
 )
 
-// ParseAgent returns the configuration of an agent with that command line, and the path of its file.
+// ParseAgent returns the configuration that an agent with the given command line would have, and the path of its configuration file.
 type ParseAgent func(doctor.Process) (cfg node.Config, file string, err error)
 
 type installer struct {
 	provision.Settings
 	parse ParseAgent
 
-	// From the last call of inspect.
-	facts    provision.Facts
-	cfg      node.Config
-	file     string // the configuration file that the agent reads; "" if none
-	addition string // the settings that it lacks
-	pid      int    // of the agent
+	// These fields are set by the last call of inspect.
+	facts          provision.Facts
+	cfg            node.Config
+	file           string // the configuration file that the agent reads, or "" if there is none
+	configAddition string // lines to append to the configuration file
+	pid            int    // the agent's process ID
 
 	echo net.PacketConn
 	undo []func() error
 }
 
-// Serve answers requests until in ends. Each line of out begins with mark.
+// Serve answers JSON requests from in until it ends. Each line that it writes begins with mark, to set it apart from other output.
 func Serve(ctx context.Context, in io.Reader, out io.Writer, mark string, parse ParseAgent) error {
-	ctx = context.WithoutCancel(ctx) // a change is finished or undone, also if the session ends
+	ctx = context.WithoutCancel(ctx) // finish or undo a change even if the ssh session ends
 	signal.Notify(make(chan os.Signal, 1), syscall.SIGHUP)
 	i := &installer{parse: parse}
 	fmt.Fprintf(out, "\n%s%s\n", mark, provision.Greeting)
@@ -73,7 +74,7 @@ func Serve(ctx context.Context, in io.Reader, out io.Writer, mark string, parse 
 		if err := json.Unmarshal(lines.Bytes(), &req); err != nil {
 			return fmt.Errorf("read a request: %w", err)
 		}
-		reply, err := i.answer(ctx, req)
+		reply, err := i.handleRequest(ctx, req)
 		if err != nil {
 			reply.Error = provision.Explain(err)
 		}
@@ -86,8 +87,8 @@ func Serve(ctx context.Context, in io.Reader, out io.Writer, mark string, parse 
 	return lines.Err()
 }
 
-func (i *installer) answer(ctx context.Context, req provision.Request) (reply provision.Reply, err error) {
-	unlock, err := lock()
+func (i *installer) handleRequest(ctx context.Context, req provision.Request) (reply provision.Reply, err error) {
+	unlock, err := lockInstaller()
 	if err != nil {
 		return reply, err
 	}
@@ -97,34 +98,34 @@ func (i *installer) answer(ctx context.Context, req provision.Request) (reply pr
 		i.Settings = req.Settings
 		reply.Facts, err = i.inspect(ctx)
 	case provision.OpDoctor:
-		reply.Findings, err = i.doctor(ctx, req.Peers)
+		reply.Findings, err = i.runDoctor(ctx, req.Peers)
 	case provision.OpEcho:
 		err = i.startEcho()
 	case provision.OpPing:
 		reply.Silent = provision.Ping(ctx, req.Peers)
 	case provision.OpSetUp, provision.OpUpgrade:
-		reply.Facts, err = i.change(ctx, req)
+		reply.Facts, err = i.applyChange(ctx, req)
 	case provision.OpPackages:
 		err = installPackages(ctx, req.Packages)
 	case provision.OpUninstall:
 		err = i.uninstall(ctx, req.Steps)
 	case provision.OpInvite:
-		reply.Secret, err = i.invite(ctx, req.Person)
+		reply.Secret, err = i.inviteAdmin(ctx, req.Person)
 	case provision.OpReadKey:
-		if key := i.inDir("recovery.key"); exists(key) {
+		if key := i.dataPath("recovery.key"); exists(key) {
 			text, err := os.ReadFile(key)
 			return provision.Reply{Secret: string(text)}, err
 		}
 	case provision.OpRemoveKey:
-		err = cmp.Or(os.Remove(i.inDir("recovery.key")), durable.SyncDir(i.cfg.Dir))
+		err = cmp.Or(os.Remove(i.dataPath("recovery.key")), durable.SyncDir(i.cfg.Dir))
 	default:
 		err = fmt.Errorf("Isonomia %s does not know the installer request %q", node.Version, req.Op)
 	}
 	return reply, err
 }
 
-// lock waits for an installer that has lost its connection, and still makes its change.
-func lock() (unlock func(), err error) {
+// lockInstaller takes the machine's installer lock. It waits for an earlier installer that has lost its connection but is still working.
+func lockInstaller() (unlock func(), err error) {
 	f, err := os.OpenFile(lockFile, os.O_CREATE|os.O_RDWR, 0o600)
 	if err != nil {
 		return nil, err
@@ -135,19 +136,19 @@ func lock() (unlock func(), err error) {
 	return func() { f.Close() }, nil
 }
 
-// startEcho frees the port after a while in any case: sshd may take hours to notice that a connection is lost.
+// startEcho answers UDP probes on the agent's port. It frees the port after a timeout, because sshd may take hours to notice a lost connection.
 func (i *installer) startEcho() error {
 	conn, err := net.ListenPacket("udp", i.cfg.Bind)
 	if err != nil {
 		return err
 	}
 	i.echo = conn
-	time.AfterFunc(startWithin, func() { conn.Close() })
+	time.AfterFunc(agentStartTimeout, func() { conn.Close() })
 	go provision.Echo(conn)
 	return nil
 }
 
-func (i *installer) doctor(ctx context.Context, peers []string) ([]doctor.Finding, error) {
+func (i *installer) runDoctor(ctx context.Context, peers []string) ([]doctor.Finding, error) {
 	args := []string{"doctor", "--json", "--data=" + i.cfg.Dir, "--bind=" + i.cfg.Bind, "--name=" + i.facts.Name}
 	if i.file != "" {
 		args = append(args, "--config="+i.file)
@@ -155,7 +156,7 @@ func (i *installer) doctor(ctx context.Context, peers []string) ([]doctor.Findin
 	for _, peer := range peers {
 		args = append(args, "--peer="+peer)
 	}
-	out, err := output(ctx, "", i.Offered, args...)
+	out, err := commandOutput(ctx, "", i.Offered, args...)
 	var report doctor.Report
 	if json.Unmarshal([]byte(out), &report) == nil && report.Findings != nil {
 		return report.Findings, nil
@@ -163,26 +164,26 @@ func (i *installer) doctor(ctx context.Context, peers []string) ([]doctor.Findin
 	return nil, cmp.Or(err, errors.New("the doctor command returned no report"))
 }
 
-func (i *installer) invite(ctx context.Context, person string) (token string, err error) {
-	client := api.NewClient(i.inDir(locate.SocketName))
+func (i *installer) inviteAdmin(ctx context.Context, person string) (token string, err error) {
+	client := api.NewClient(i.dataPath(locate.SocketName))
 	defer client.Close()
 	var created api.TokenCreated
-	wait.Retry(ctx, startWithin, pollEvery, func() bool { // a new cluster has no leader yet
+	wait.Retry(ctx, agentStartTimeout, pollInterval, func() bool { // retry, because a new cluster may have no leader yet
 		created, err = client.Invite(ctx, api.Invitation{Name: person, Role: state.RoleAdmin, TTL: commandTimeout})
 		return err == nil
 	})
 	return created.Token, err
 }
 
-func (i *installer) inDir(name string) string { return filepath.Join(i.cfg.Dir, name) }
+func (i *installer) dataPath(name string) string { return filepath.Join(i.cfg.Dir, name) }
 
 func exists(path string) bool {
 	_, err := os.Lstat(path)
 	return err == nil
 }
 
-// output runs a program, and returns its stdout also if it fails.
-func output(ctx context.Context, stdin, program string, args ...string) (string, error) {
+// commandOutput runs a program, and returns its standard output even if it fails.
+func commandOutput(ctx context.Context, stdin, program string, args ...string) (string, error) {
 	ctx, cancel := context.WithTimeout(ctx, commandTimeout)
 	defer cancel()
 	var stderr strings.Builder
@@ -195,7 +196,7 @@ func output(ctx context.Context, stdin, program string, args ...string) (string,
 	return string(out), err
 }
 
-func run(ctx context.Context, program string, args ...string) error {
-	_, err := output(ctx, "", program, args...)
+func runCommand(ctx context.Context, program string, args ...string) error {
+	_, err := commandOutput(ctx, "", program, args...)
 	return err
 }

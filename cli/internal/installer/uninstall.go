@@ -21,10 +21,10 @@ import (
 	"github.com/isonomia-mesh/isonomia/node"
 )
 
-// uninstall can be repeated after any failure: the settings that say where the data are go last.
+// uninstall removes Isonomia from the machine. It can be repeated after a failure, because the settings that locate the data are deleted last.
 func (i *installer) uninstall(ctx context.Context, steps []provision.Step) error {
-	if slices.Contains(steps, provision.StepLeave) { // the agent notes that, lest it start again as a member
-		wait.Retry(ctx, startWithin, pollEvery, func() bool { return !node.FindAgent(i.cfg.Dir).Runs })
+	if slices.Contains(steps, provision.StepLeave) { // wait until the agent has recorded that it left, so that it cannot restart as a member
+		wait.Retry(ctx, agentStartTimeout, pollInterval, func() bool { return !node.FindAgent(i.cfg.Dir).Runs })
 	}
 	if err := i.stopAll(ctx); err != nil {
 		return fmt.Errorf("stop the node: %w", err)
@@ -38,20 +38,20 @@ func (i *installer) uninstall(ctx context.Context, steps []provision.Step) error
 	if err := i.removeProgram(ctx, purge); err != nil {
 		return fmt.Errorf("remove the program: %w", err)
 	}
-	return run(ctx, "systemctl", "daemon-reload")
+	return runCommand(ctx, "systemctl", "daemon-reload")
 }
 
-// stopAll ends the agent as for a machine that is switched off, so that it stops its services in order. Then it ends a
-// keeper that had no agent.
+// stopAll stops the agent as at a machine shutdown, so that it stops its services in order. It then stops any keeper (process supervisor) left
+// without an agent.
 func (i *installer) stopAll(ctx context.Context) error {
-	const dropIn = "/run/systemd/system/" + unit + ".d/uninstall.conf"
+	const dropIn = "/run/systemd/system/" + unitName + ".d/uninstall.conf"
 	if i.facts.HasUnit {
-		if err := i.write(dropIn, strings.NewReader("[Service]\nKillSignal=SIGPWR\nTimeoutStopSec=150\n"), 0o644); err != nil {
+		if err := i.writeFileWithUndo(dropIn, strings.NewReader("[Service]\nKillSignal=SIGPWR\nTimeoutStopSec=150\n"), 0o644); err != nil {
 			return err
 		}
-		defer os.Remove(filepath.Dir(dropIn)) // if it is empty
+		defer os.Remove(filepath.Dir(dropIn)) // succeeds only if the directory is empty
 		defer os.Remove(dropIn)
-		if err := run(ctx, "systemctl", "disable", "--now", unit); err != nil { // that reloads the units first
+		if err := runCommand(ctx, "systemctl", "disable", "--now", unitName); err != nil { // disable reloads the unit files first, so the drop-in applies
 			return err
 		}
 	}
@@ -61,16 +61,16 @@ func (i *installer) stopAll(ctx context.Context) error {
 	if err := node.CloseMirrors(i.cfg.Dir); err != nil {
 		return err
 	}
-	_ = os.Unsetenv("XDG_RUNTIME_DIR") // it is this login's, and the unit had none
+	_ = os.Unsetenv("XDG_RUNTIME_DIR") // the variable belongs to this ssh login; the agent ran without it
 	return node.ForgetSecrets(i.cfg.Dir)
 }
 
 func (i *installer) removeProgram(ctx context.Context, purge bool) (err error) {
 	switch {
-	case run(ctx, "dpkg-query", "--status", "isonomia") == nil:
-		err = run(ctx, "dpkg", map[bool]string{false: "--remove", true: "--purge"}[purge], "isonomia")
-	case run(ctx, "rpm", "--query", "isonomia") == nil:
-		err = run(ctx, "rpm", "--erase", "isonomia")
+	case runCommand(ctx, "dpkg-query", "--status", "isonomia") == nil:
+		err = runCommand(ctx, "dpkg", map[bool]string{false: "--remove", true: "--purge"}[purge], "isonomia")
+	case runCommand(ctx, "rpm", "--query", "isonomia") == nil:
+		err = runCommand(ctx, "rpm", "--erase", "isonomia")
 	}
 	if err != nil {
 		return err
@@ -84,15 +84,15 @@ func (i *installer) removeProgram(ctx context.Context, purge bool) (err error) {
 			return err
 		}
 	}
-	_ = os.Remove(filepath.Dir(configFile)) // if it is empty
+	_ = os.Remove(filepath.Dir(configFile)) // succeeds only if the directory is empty
 	return nil
 }
 
-// sharedDirs have files of others, even if somebody gave one to --data.
+// sharedDirs contain other programs' files, so they are never deleted, even if one was given as --data.
 var sharedDirs = strings.Fields("/ /etc /home /mnt /opt /root /srv /tmp /usr /usr/local /var /var/lib")
 
-// whyKeep returns why a data directory must not be deleted, or "".
-func whyKeep(dir string) string {
+// reasonToKeepDataDir returns why a data directory must not be deleted, or "" if it may be.
+func reasonToKeepDataDir(dir string) string {
 	if entries, err := os.ReadDir(dir); errors.Is(err, fs.ErrNotExist) || err == nil && len(entries) == 0 {
 		return ""
 	}
@@ -113,21 +113,21 @@ func whyKeep(dir string) string {
 	}
 	below := strings.NewReplacer(" ", `\040`, "\t", `\011`, "\n", `\012`, `\`, `\134`).Replace(dir) + "/"
 	for line := range strings.Lines(string(mounts)) {
-		if fields := strings.Split(line, " "); len(fields) > 1 && strings.HasPrefix(fields[1], below) && !isMirror(fields[1]) {
+		if fields := strings.Split(line, " "); len(fields) > 1 && strings.HasPrefix(fields[1], below) && !isMirrorMount(fields[1]) {
 			return "a file system is mounted at " + fields[1]
 		}
 	}
 	return ""
 }
 
-// isMirror reports whether a mount is one that stopAll ends.
-func isMirror(mountPoint string) bool {
+// isMirrorMount reports whether a mount point belongs to a mirror's disk, which stopAll unmounts.
+func isMirrorMount(mountPoint string) bool {
 	return strings.HasSuffix(mountPoint, "/"+filepath.Dir(types.MirroredStates))
 }
 
-// deleteData removes the node's key last, for whyKeep knows the directory by it.
+// deleteData deletes a node's data directory. The node's key goes last, because reasonToKeepDataDir recognises the directory by it.
 func deleteData(dir string) error {
-	if why := whyKeep(dir); why != "" {
+	if why := reasonToKeepDataDir(dir); why != "" {
 		return errors.New(why)
 	}
 	entries, err := os.ReadDir(dir)
@@ -143,7 +143,7 @@ func deleteData(dir string) error {
 		}
 	}
 	for _, path := range []string{filepath.Join(dir, "node.key"), dir} {
-		if err := os.Remove(path); err != nil && !errors.Is(err, fs.ErrNotExist) && !errors.Is(err, syscall.EBUSY) { // dir may be a disk of its own
+		if err := os.Remove(path); err != nil && !errors.Is(err, fs.ErrNotExist) && !errors.Is(err, syscall.EBUSY) { // EBUSY means that dir is a mount point
 			return err
 		}
 	}

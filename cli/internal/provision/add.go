@@ -18,43 +18,43 @@ import (
 // AddOptions are the arguments of Add.
 type AddOptions struct {
 	Options
-	Role    string   // of the nodes that join
-	Systems []string // to which workers that join are dedicated
-	Ignore  []string // codes of checks that may fail
-	Person  string   // name for the login to a new cluster
-	KeyFile string   // for its recovery key; "": in Dir
+	Role    string   // the role of the joining nodes: manager or worker
+	Systems []string // the systems to which the joining workers are dedicated
+	Ignore  []string // the codes of doctor checks whose failure is ignored
+	Person  string   // the admin's user name, if a new cluster is created
+	KeyFile string   // where to store a new cluster's recovery key; by default in Dir
 
-	// CloseNodePorts is the setting for new nodes; nil = on for those with an active firewall.
+	// CloseNodePorts sets close_node_ports on new nodes. If it is nil, the setting is enabled on machines with an active firewall.
 	CloseNodePorts *bool
 
-	Packages []string // of the distribution, for all machines
-	Runtime  bool     // install one for containers where there is none
-	// Offer asks whether these new nodes are to get that runtime. It may be nil.
+	Packages []string // packages of the Linux distribution to install on all machines
+	Runtime  bool     // install a container runtime on machines that have none
+	// Offer asks the user whether to install a container runtime on these new nodes. It may be nil.
 	Offer func(nodes []string) (bool, error)
 }
 
 const (
-	aliveWithin = time.Minute
-	incomplete  = "some steps are not finished; run the same command again to continue"
-	udpHint     = "allow UDP to the node's port in firewalls and security groups, or choose another address with --advertise HOST=ADDRESS"
+	nodeAliveTimeout  = time.Minute
+	incompleteOutcome = "some steps are not finished; run the same command again to continue"
+	udpHint           = "allow UDP to the node's port in firewalls and security groups, or choose another address with --advertise HOST=ADDRESS"
 )
 
-type adding struct {
-	run
+type addRun struct {
+	commandRun
 	opts    AddOptions
-	cluster cluster
-	founder *machine // the first node of a cluster whose creation is not complete
+	cluster clusterInfo
+	founder *machine // the first node of a new cluster, until the cluster's creation is complete
 }
 
-// Add makes the targets nodes of the client's cluster, or of a new one. It checks all before it changes any.
+// Add turns the targets into nodes of the client's cluster, or of a new cluster. It checks all machines before it changes any.
 func Add(ctx context.Context, o AddOptions) (Report, error) {
-	a := &adding{run: run{Options: o.Options}, opts: o}
+	a := &addRun{commandRun: commandRun{Options: o.Options}, opts: o}
 	err := a.plan(ctx)
 	if err == nil {
 		err = a.choosePackages()
 	}
 	if err == nil {
-		err = a.check(ctx)
+		err = a.checkMachines(ctx)
 	}
 	if err == nil {
 		err = a.apply(ctx)
@@ -63,13 +63,13 @@ func Add(ctx context.Context, o AddOptions) (Report, error) {
 	return a.finish(ctx, err)
 }
 
-func (a *adding) plan(ctx context.Context) (err error) {
-	if a.notes, err = readNotes(a.Dir); err != nil {
+func (a *addRun) plan(ctx context.Context) (err error) {
+	if a.known, err = readKnownMachines(a.Dir); err != nil {
 		return err
 	}
 	closed := false
 	if a.Client != nil {
-		if err := a.askCluster(ctx); err != nil && a.Login != nil && slices.Contains(a.notes.Closed, a.Login.Person().Cluster) {
+		if err := a.loadClusterInfo(ctx); err != nil && a.Login != nil && slices.Contains(a.known.Closed, a.Login.Person().Cluster) {
 			closed, a.cluster.id = true, a.Login.Person().Cluster
 		} else if err != nil {
 			e := Explain(err)
@@ -79,14 +79,14 @@ func (a *adding) plan(ctx context.Context) (err error) {
 		}
 	}
 	if len(a.opts.Packages) > 0 || a.opts.Runtime {
-		a.Targets = knownWays(a.Targets, a.cluster.members, a.notes.Nodes)
+		a.Targets = resolveNodeNames(a.Targets, a.cluster.members, a.known.Nodes)
 	}
 	if err := a.inspect(ctx, true); err != nil {
 		return err
 	}
 	for _, m := range a.machines {
-		begunHere := m.survey.machine == a.notes.Founder && m.facts.Cluster != ""
-		wasLast := slices.Contains(a.notes.Closed, m.facts.Cluster) && !m.facts.Left
+		begunHere := m.survey.machine == a.known.Founder && m.facts.Cluster != ""
+		wasLast := slices.Contains(a.known.Closed, m.facts.Cluster) && !m.facts.Left
 		if (begunHere || wasLast) && a.founder == nil {
 			a.founder, a.cluster.id = m, cmp.Or(a.cluster.id, m.facts.Cluster)
 		}
@@ -100,13 +100,13 @@ func (a *adding) plan(ctx context.Context) (err error) {
 	for i, m := range a.machines {
 		m.steps, m.err = addSteps(m, a.machines[:i], a.cluster)
 		if m.err == nil {
-			a.choosePorts(m)
+			a.decideCloseNodePorts(m)
 		}
 	}
-	return cmp.Or(a.failure(unchanged), a.checkKeyFile())
+	return cmp.Or(a.combinedError(unchangedOutcome), a.checkKeyFile())
 }
 
-func (a *adding) choosePorts(m *machine) {
+func (a *addRun) decideCloseNodePorts(m *machine) {
 	var note string
 	m.steps, note = withClosedPorts(m.steps, m.facts, a.opts.CloseNodePorts)
 	if note != "" {
@@ -114,47 +114,47 @@ func (a *adding) choosePorts(m *machine) {
 	}
 }
 
-func (a *adding) askCluster(ctx context.Context) error {
-	c, err := clusterOf(ctx, a.Client)
+func (a *addRun) loadClusterInfo(ctx context.Context) error {
+	c, err := fetchClusterInfo(ctx, a.Client)
 	if err == nil {
 		a.cluster = c
 	}
 	return err
 }
 
-// clusterOf refuses a person who is no admin.
-func clusterOf(ctx context.Context, client *api.Client) (cluster, error) {
+// fetchClusterInfo returns the cluster's ID and members. It fails if the user is not an admin.
+func fetchClusterInfo(ctx context.Context, client *api.Client) (clusterInfo, error) {
 	e, err := client.Entrance(ctx)
 	if err != nil {
-		return cluster{}, err
+		return clusterInfo{}, err
 	}
 	if e.Name != "" && e.Role != state.RoleAdmin {
-		return cluster{}, &api.Error{Code: api.CodeDenied, Message: "this command needs an admin, and you are a " + e.Role}
+		return clusterInfo{}, &api.Error{Code: api.CodeDenied, Message: "this command needs an admin, and you are a " + e.Role}
 	}
 	members, err := client.Members(ctx)
-	return cluster{e.Cluster, members.Members}, err
+	return clusterInfo{e.Cluster, members.Members}, err
 }
 
-// managers returns the addresses through which a machine can join.
-func (a *adding) managers() (addresses []string) {
+// managerAddresses returns the addresses of the live managers, through which a machine can join.
+func (a *addRun) managerAddresses() (addresses []string) {
 	for _, n := range a.cluster.members {
-		if alive(n) && n.Role != state.RoleWorker {
+		if isAlive(n) && n.Role != state.RoleWorker {
 			addresses = append(addresses, n.Address)
 		}
 	}
 	return addresses
 }
 
-// check runs the doctor on the new machines, and tries UDP between them and from here.
-func (a *adding) check(ctx context.Context) error {
+// checkMachines runs doctor on the new machines, and tests UDP connectivity between them, and from this computer to them.
+func (a *addRun) checkMachines(ctx context.Context) error {
 	fresh := slices.DeleteFunc(slices.Clone(a.machines), func(m *machine) bool { return m.facts.Cluster != "" })
-	err := a.each(fresh, unchanged, func(m *machine) error {
+	err := a.forEachMachine(fresh, unchangedOutcome, func(m *machine) error {
 		a.sayf(m, "checking %s at %s", m.facts.Name, m.facts.Address)
-		reply, err := m.call(Request{Op: OpDoctor, Peers: a.managers()})
-		if namesRuntime(m.packages) { // see tryContainer
+		reply, err := m.call(Request{Op: OpDoctor, Peers: a.managerAddresses()})
+		if includesContainerRuntime(m.packages) { // checkContainerRuntime repeats this check once the runtime is installed
 			reply.Findings = slices.DeleteFunc(reply.Findings, isAboutContainers)
 		}
-		if err = cmp.Or(err, a.judge(m, reply.Findings)); err == nil && !m.facts.Runs {
+		if err = cmp.Or(err, a.reportFindings(m, reply.Findings)); err == nil && !m.facts.Runs {
 			_, err = m.call(Request{Op: OpEcho})
 		}
 		return err
@@ -170,7 +170,7 @@ func (a *adding) check(ctx context.Context) error {
 	}
 	fromHere := sync.OnceValue(func() []string { return Ping(ctx, echoes) })
 	go fromHere()
-	return a.each(a.machines, unchanged, func(m *machine) error {
+	return a.forEachMachine(a.machines, unchangedOutcome, func(m *machine) error {
 		reply, err := m.call(Request{Op: OpPing, Peers: slices.DeleteFunc(slices.Clone(echoes), func(e string) bool { return e == m.facts.Address })})
 		var findings []doctor.Finding
 		silence := func(status doctor.Status, text string) {
@@ -179,8 +179,8 @@ func (a *adding) check(ctx context.Context) error {
 		if len(reply.Silent) > 0 {
 			silence(doctor.Failure, "this node gets no answer over UDP from "+strings.Join(reply.Silent, ", "))
 		}
-		outside := sync.OnceValue(func() string { return m.outside(ctx) }) // it runs ssh
-		answersOutside := func() bool { return outside() != m.facts.Address && answers(ctx, outside()) }
+		outside := sync.OnceValue(func() string { return m.externalAddress(ctx) }) // computed only once, because it runs ssh
+		answersOutside := func() bool { return outside() != m.facts.Address && answersPing(ctx, outside()) }
 		switch text := "this computer gets no answer over UDP from " + m.facts.Address; {
 		case !slices.Contains(fromHere(), m.facts.Address):
 		case m == a.founder && answersOutside():
@@ -193,38 +193,38 @@ func (a *adding) check(ctx context.Context) error {
 		default:
 			silence(doctor.Warning, text+", so commands from this computer must go through other managers")
 		}
-		return cmp.Or(err, a.judge(m, findings))
+		return cmp.Or(err, a.reportFindings(m, findings))
 	})
 }
 
-func (a *adding) judge(m *machine, findings []doctor.Finding) error {
-	warnings, err := judge(findings, a.opts.Ignore)
+func (a *addRun) reportFindings(m *machine, findings []doctor.Finding) error {
+	warnings, err := classifyFindings(findings, a.opts.Ignore)
 	for _, text := range warnings {
 		a.warn(m, text)
 	}
 	return err
 }
 
-func (a *adding) apply(ctx context.Context) error {
+func (a *addRun) apply(ctx context.Context) error {
 	if a.DryRun {
 		for _, m := range a.machines {
-			a.sayf(m, "planned: %s", describe(m.allSteps()))
+			a.sayf(m, "planned: %s", describeSteps(m.allSteps()))
 		}
 		return nil
 	}
-	if err := a.each(a.machines, incomplete, a.installPackages); err != nil {
+	if err := a.forEachMachine(a.machines, incompleteOutcome, a.installPackages); err != nil {
 		return err
 	}
 	if m := a.founder; m != nil {
-		if m.err = a.found(ctx, m); m.err != nil {
-			return a.failure(incomplete)
+		if m.err = a.createCluster(ctx, m); m.err != nil {
+			return a.combinedError(incompleteOutcome)
 		}
 	}
-	defer a.learnManagers(ctx)
-	// Members come first: a join needs their quorum.
+	defer a.refreshLogin(ctx)
+	// Start existing members before new ones join, because a join needs their quorum.
 	for _, joining := range []bool{false, true} {
 		group := slices.DeleteFunc(slices.Clone(a.machines), func(m *machine) bool { return slices.Contains(m.steps, StepJoin) != joining })
-		err := a.each(group, incomplete, func(m *machine) error {
+		err := a.forEachMachine(group, incompleteOutcome, func(m *machine) error {
 			if m != a.founder {
 				if err := a.setUp(ctx, m); err != nil {
 					return err
@@ -232,21 +232,21 @@ func (a *adding) apply(ctx context.Context) error {
 			}
 			return a.awaitAlive(ctx, m)
 		})
-		if err = cmp.Or(err, a.remember()); err != nil {
+		if err = cmp.Or(err, a.saveKnownMachines()); err != nil {
 			return err
 		}
 	}
 	return nil
 }
 
-// learnManagers tells the login of the new machines, for the one that it knows may be off at the next command.
-func (a *adding) learnManagers(ctx context.Context) {
+// refreshLogin adds the new managers to the user's login, because the only manager that it knows may be down at the next command.
+func (a *addRun) refreshLogin(ctx context.Context) {
 	if a.Login == nil || ctx.Err() != nil {
 		return
 	}
 	outside := map[string]string{}
 	for _, m := range a.machines {
-		if address := m.outside(ctx); m.done && address != m.facts.Address {
+		if address := m.externalAddress(ctx); m.done && address != m.facts.Address {
 			outside[m.facts.NodeID] = address
 		}
 	}
@@ -255,11 +255,11 @@ func (a *adding) learnManagers(ctx context.Context) {
 	}
 }
 
-func (a *adding) setUp(ctx context.Context, m *machine) (err error) {
+func (a *addRun) setUp(ctx context.Context, m *machine) (err error) {
 	if m.steps == nil && m.packages != nil {
 		return nil
 	}
-	if a.sayf(m, "%s", describe(m.steps)); m.steps == nil {
+	if a.sayf(m, "%s", describeSteps(m.steps)); m.steps == nil {
 		return nil
 	}
 	req := Request{Op: OpSetUp, Steps: m.steps}
@@ -268,19 +268,19 @@ func (a *adding) setUp(ctx context.Context, m *machine) (err error) {
 		if token, err = a.Client.CreateTokenFor(ctx, api.TokenRequest{Role: a.opts.Role, TTL: requestTimeout}, a.opts.Systems); err != nil {
 			return err
 		}
-		req.Token, req.Peers = token.Token, a.managers()
+		req.Token, req.Peers = token.Token, a.managerAddresses()
 	}
 	reply, err := m.call(req)
-	if reply.Error != nil && token.ID != "" { // without a reply, the machine may still be joining
-		_ = a.Client.RevokeToken(ctx, token.ID) // it expires soon anyway
+	if reply.Error != nil && token.ID != "" { // revoke the token only after an error reply; without any reply, the machine may still be joining
+		_ = a.Client.RevokeToken(ctx, token.ID) // ignore errors, because the token expires soon anyway
 	}
 	return err
 }
 
-func (a *adding) awaitAlive(ctx context.Context, m *machine) error {
-	m.done = wait.Retry(ctx, aliveWithin, pollEvery, func() bool {
-		all, _ := a.Client.Members(ctx) // the hint below leads to the error
-		return slices.ContainsFunc(all.Members, func(n api.Member) bool { return n.ID == m.facts.NodeID && alive(n) })
+func (a *addRun) awaitAlive(ctx context.Context, m *machine) error {
+	m.done = wait.Retry(ctx, nodeAliveTimeout, pollInterval, func() bool {
+		all, _ := a.Client.Members(ctx) // ignore errors; the hint below tells the user how to find the cause
+		return slices.ContainsFunc(all.Members, func(n api.Member) bool { return n.ID == m.facts.NodeID && isAlive(n) })
 	})
 	if !m.done {
 		return Failf("run isonomia members on this computer, and isonomia doctor on that machine", "the agent runs, but the cluster does not see node %s as alive", m.facts.Name)

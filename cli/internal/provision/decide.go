@@ -12,8 +12,8 @@ import (
 	"github.com/isonomia-mesh/isonomia/node/api"
 )
 
-// suitable judges a machine by its survey, and those of the machines before it.
-func suitable(m *machine, earlier []*machine) error {
+// checkSuitable returns an error if a machine's survey shows that it cannot be a node, or that it is the same machine as an earlier target.
+func checkSuitable(m *machine, earlier []*machine) error {
 	switch {
 	case m.survey.os != "linux":
 		return Failf("", "a node needs Linux, and this machine runs %s", m.survey.os)
@@ -30,23 +30,23 @@ func suitable(m *machine, earlier []*machine) error {
 	return nil
 }
 
-// cluster is the one to which machines are added. It is zero if there is none yet.
-type cluster struct {
+// clusterInfo identifies the cluster that a command works on. It is the zero value if the cluster does not exist yet.
+type clusterInfo struct {
 	id      string
 	members []api.Member
 }
 
-// addSteps returns what makes a machine a running node of c. earlier are the machines that were named before it.
-func addSteps(m *machine, earlier []*machine, c cluster) (steps []Step, err error) {
+// addSteps returns the steps that make a machine a running node of c. earlier holds the machines named before it on the command line.
+func addSteps(m *machine, earlier []*machine, c clusterInfo) (steps []Step, err error) {
 	f := m.facts
-	if err := cmp.Or(mayBelong(f, c), distinct(m, earlier, c)); err != nil {
+	if err := cmp.Or(checkMayJoin(f, c), checkUniqueNameAndAddress(m, earlier, c)); err != nil {
 		return nil, err
 	}
 	member := f.Cluster != ""
 	if f.ByHand && member {
 		return nil, nil
 	}
-	if f.Installed == (Program{}) || !member && f.Installed != f.Offered { // a member's program is left to an upgrade
+	if f.Installed == (Program{}) || !member && f.Installed != f.Offered { // an existing member's program is only replaced by node upgrade
 		steps = append(steps, StepInstall)
 	}
 	switch {
@@ -62,8 +62,8 @@ func addSteps(m *machine, earlier []*machine, c cluster) (steps []Step, err erro
 	return steps, nil
 }
 
-// withClosedPorts adds StepCloseNodePorts to the steps of a new node, if that was chosen, or without a choice if the machine has an
-// active firewall. note is for the person, and may be "".
+// withClosedPorts adds StepCloseNodePorts for a new node if the user chose it, or, if choice is nil, if the machine has an active firewall. note is a
+// message for the user, or "".
 func withClosedPorts(steps []Step, f Facts, choice *bool) (_ []Step, note string) {
 	const effect = "containers will reach this machine's own ports only through host-gateway"
 	chosen, declined := choice != nil && *choice, choice != nil && !*choice
@@ -80,12 +80,12 @@ func withClosedPorts(steps []Step, f Facts, choice *bool) (_ []Step, note string
 	return slices.Insert(steps, slices.Index(steps, StepConfigure)+1, StepCloseNodePorts), note
 }
 
-func mayBelong(f Facts, c cluster) error {
+func checkMayJoin(f Facts, c clusterInfo) error {
 	wipe := "to delete that node and its data in " + f.Dir + ": isonomia node uninstall --delete-data USER@HOST"
 	switch {
 	case f.Cluster != "" && f.Cluster != c.id:
 		return Failf("to add nodes to that cluster, use isonomia login first; "+wipe, "this machine is node %s of another cluster (%.8s)", f.Name, f.Cluster)
-	case f.Left || slices.ContainsFunc(c.members, func(n api.Member) bool { return n.ID == f.NodeID && gone(n) }):
+	case f.Left || slices.ContainsFunc(c.members, func(n api.Member) bool { return n.ID == f.NodeID && hasLeft(n) }):
 		return Failf("to bring back a node that has left, run isonomia agent --prepare --rejoin on it and start its systemd unit; "+wipe, "node %s has left the cluster, or was removed", f.Name)
 	case f.ByHand && f.Cluster == "":
 		return Failf("stop that agent", "an Isonomia agent that systemd did not start is using the data directory %s", f.Dir)
@@ -93,8 +93,8 @@ func mayBelong(f Facts, c cluster) error {
 	return nil
 }
 
-// distinct checks that a machine has a name and an address of its own.
-func distinct(m *machine, earlier []*machine, c cluster) error {
+// checkUniqueNameAndAddress returns an error if a machine's node name is invalid, or if its name or address is already in use.
+func checkUniqueNameAndAddress(m *machine, earlier []*machine, c clusterInfo) error {
 	const rename = "give the new node another name: NAME=USER@HOST"
 	f := m.facts
 	switch {
@@ -119,8 +119,8 @@ func distinct(m *machine, earlier []*machine, c cluster) error {
 	return nil
 }
 
-// judge sorts the doctor's findings on a machine that is no member into warnings and an error.
-func judge(findings []doctor.Finding, ignored []string) (warnings []string, err error) {
+// classifyFindings turns doctor's findings for a new machine into warnings, and an error for the failures that are not ignored.
+func classifyFindings(findings []doctor.Finding, ignored []string) (warnings []string, err error) {
 	var failures, remedies []string
 	for _, f := range findings {
 		text := fmt.Sprintf("%s (%s)", f.Message, f.Code)
@@ -128,7 +128,7 @@ func judge(findings []doctor.Finding, ignored []string) (warnings []string, err 
 			text = f.Peer + ": " + text
 		}
 		switch {
-		case f.Code == doctor.CodeAgent: // one that still tries to join is about to be restarted
+		case f.Code == doctor.CodeAgent: // ignore an agent that is still trying to join, since it is about to be restarted
 		case f.Status == doctor.Failure && !slices.Contains(ignored, string(f.Code)):
 			failures, remedies = append(failures, text), append(remedies, f.Remedy)
 		case f.Status == doctor.Failure || f.Status == doctor.Warning:

@@ -23,7 +23,7 @@ func wantSteps(t *testing.T, steps []Step, err error, want string) {
 	t.Helper()
 	if err != nil {
 		wantError(t, err, want)
-	} else if describe(steps) != want {
+	} else if describeSteps(steps) != want {
 		t.Errorf("got %v, want %s", steps, want)
 	}
 }
@@ -36,7 +36,7 @@ func runningNode(change func(*Facts)) *machine {
 
 func TestAddSteps(t *testing.T) {
 	t.Parallel()
-	c := cluster{"c", []api.Member{{ID: "A", Name: "a"}, {ID: "R", Name: "r", Status: statusRemoved}}}
+	c := clusterInfo{"c", []api.Member{{ID: "A", Name: "a"}, {ID: "R", Name: "r", Status: statusRemoved}}}
 	earlier := []*machine{{facts: Facts{Name: "b", Address: "b:1"}}}
 	for want, change := range map[string]func(*Facts){
 		"nothing to do":                   func(*Facts) {},
@@ -55,9 +55,9 @@ func TestAddSteps(t *testing.T) {
 		steps, err := addSteps(runningNode(change), earlier, c)
 		wantSteps(t, steps, err, want)
 	}
-	steps, err := addSteps(&machine{facts: Facts{Name: "a"}}, nil, cluster{})
+	steps, err := addSteps(&machine{facts: Facts{Name: "a"}}, nil, clusterInfo{})
 	wantSteps(t, steps, err, "install, configure, bootstrap, start")
-	_, err = addSteps(runningNode(func(*Facts) {}), nil, cluster{})
+	_, err = addSteps(runningNode(func(*Facts) {}), nil, clusterInfo{})
 	wantError(t, err, "another cluster")
 }
 
@@ -72,7 +72,7 @@ func TestUpgradeSteps(t *testing.T) {
 		"as the systemd unit":      func(f *Facts) { f.ByHand = true },
 		"not a node":               func(f *Facts) { f.Cluster = "" },
 	} {
-		steps, err := upgradeSteps(runningNode(change), cluster{id: "c"}, false)
+		steps, err := upgradeSteps(runningNode(change), clusterInfo{id: "c"}, false)
 		wantSteps(t, steps, err, want)
 	}
 	for _, tc := range [][3]string{
@@ -86,34 +86,34 @@ func TestUpgradeSteps(t *testing.T) {
 
 func TestRollout(t *testing.T) {
 	t.Parallel()
-	var v view
+	var v clusterView
 	var all []*machine
 	for i, role := range []string{roleLeader, roleVoter, roleVoter, "worker"} {
 		id := strconv.Itoa(i)
 		v.members = append(v.members, api.Member{ID: id, Name: "n" + id, Role: role, Status: statusAlive, Version: newer.Version})
 		all = append(all, &machine{facts: Facts{NodeID: id, Offered: newer}})
 	}
-	if v.next(all) != all[3] || v.next(all[:3]) != all[1] {
+	if v.nextToUpgrade(all) != all[3] || v.nextToUpgrade(all[:3]) != all[1] {
 		t.Error("the order is not worker, voter, leader")
 	}
-	wantError(t, v.mayRestart("1"), "")
-	wantError(t, view{members: v.members[:1]}.mayRestart("0"), "")
+	wantError(t, v.checkRestartKeepsQuorum("1"), "")
+	wantError(t, clusterView{members: v.members[:1]}.checkRestartKeepsQuorum("0"), "")
 	v.members[2].Status = "away"
 	for id, want := range []string{"absent: n2", "absent: n2", "", ""} {
-		wantError(t, v.mayRestart(strconv.Itoa(id)), want)
+		wantError(t, v.checkRestartKeepsQuorum(strconv.Itoa(id)), want)
 	}
-	worse := view{v.members, []api.Problem{{Code: string(health.RecoveryKeyUnconfirmed)}, {Code: string(health.InstanceCrashing), Message: "web"}}}
-	wantError(t, worse.well(all[1].facts, v), "new problem: web")
-	wantError(t, worse.well(all[1].facts, worse), "")
-	wantError(t, v.well(all[2].facts, v), "away")
+	worse := clusterView{v.members, []api.Problem{{Code: string(health.RecoveryKeyUnconfirmed)}, {Code: string(health.InstanceCrashing), Message: "web"}}}
+	wantError(t, worse.checkUpgraded(all[1].facts, v), "new problem: web")
+	wantError(t, worse.checkUpgraded(all[1].facts, worse), "")
+	wantError(t, v.checkUpgraded(all[2].facts, v), "away")
 }
 
 func TestJudge(t *testing.T) {
 	t.Parallel()
 	findings := []doctor.Finding{{Code: doctor.CodePeerUDP, Status: doctor.Failure, Message: "silence"}, {Status: doctor.OK}}
-	_, err := judge(findings, nil)
+	_, err := classifyFindings(findings, nil)
 	wantError(t, err, "silence (peer_udp)")
-	if warnings, err := judge(findings, []string{"peer_udp"}); err != nil || len(warnings) != 1 {
+	if warnings, err := classifyFindings(findings, []string{"peer_udp"}); err != nil || len(warnings) != 1 {
 		t.Error(warnings, err)
 	}
 }
@@ -134,7 +134,7 @@ func TestOnlyNewNodesCloseTheirPorts(t *testing.T) {
 		{Facts{Cluster: "c"}, new(true), open, "stays as it is"},
 	} {
 		steps, note := withClosedPorts([]Step{StepConfigure, StepJoin}, c.facts, c.choice)
-		if describe(steps) != c.steps || (note == "") != (c.note == "") || !strings.Contains(note, c.note) {
+		if describeSteps(steps) != c.steps || (note == "") != (c.note == "") || !strings.Contains(note, c.note) {
 			t.Errorf("%+v: got %v, %q", c, steps, note)
 		}
 	}

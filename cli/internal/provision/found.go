@@ -19,10 +19,10 @@ import (
 	"github.com/isonomia-mesh/isonomia/node/api"
 )
 
-// found creates the cluster on m, logs in, and brings the recovery key here, as far as each is not done yet.
-func (a *adding) found(ctx context.Context, m *machine) error {
-	a.notes.Founder = m.survey.machine
-	if err := a.remember(); err != nil {
+// createCluster creates the cluster on m, logs the user in, and moves the recovery key to this computer. It skips the parts that are already done.
+func (a *addRun) createCluster(ctx context.Context, m *machine) error {
+	a.known.Founder = m.survey.machine
+	if err := a.saveKnownMachines(); err != nil {
 		return err
 	}
 	if err := a.setUp(ctx, m); err != nil {
@@ -35,7 +35,7 @@ func (a *adding) found(ctx context.Context, m *machine) error {
 		}
 		address := m.facts.Address
 		if doctor.Survey(ctx, doctor.Stranger, nil, []string{address})[0].PresentedID != m.facts.NodeID {
-			address = m.outside(ctx)
+			address = m.externalAddress(ctx)
 		}
 		l, err := login.Contexts(a.Dir).Enter(ctx, a.Context, a.opts.Person, address, invitation.Secret)
 		if err != nil {
@@ -44,21 +44,21 @@ func (a *adding) found(ctx context.Context, m *machine) error {
 		a.Client, a.Login = l.Client(), l
 		a.report.Login, a.report.Switched = a.opts.Person, l.Switched()
 	}
-	if err := a.askCluster(ctx); err != nil {
+	if err := a.loadClusterInfo(ctx); err != nil {
 		return err
 	}
-	if err := a.fetchKey(ctx, m); err != nil {
+	if err := a.fetchRecoveryKey(ctx, m); err != nil {
 		return err
 	}
-	a.notes.Founder = ""
-	a.notes.Closed = slices.DeleteFunc(a.notes.Closed, func(id string) bool { return id == a.cluster.id })
-	return a.remember()
+	a.known.Founder = ""
+	a.known.Closed = slices.DeleteFunc(a.known.Closed, func(id string) bool { return id == a.cluster.id })
+	return a.saveKnownMachines()
 }
 
 const keyFileHint = "give a new file in a directory that exists: --recovery-key-file FILE"
 
-// checkKeyFile finds out before a cluster is created whether its key can be stored.
-func (a *adding) checkKeyFile() error {
+// checkKeyFile checks, before a new cluster is created, that the file for its recovery key can be written.
+func (a *addRun) checkKeyFile() error {
 	if a.opts.KeyFile == "" || a.cluster.id != "" {
 		return nil
 	}
@@ -69,17 +69,17 @@ func (a *adding) checkKeyFile() error {
 	return errors.Join(f.Close(), os.Remove(f.Name()))
 }
 
-// fetchKey removes the key from the node only when the cluster has accepted what the file here holds.
-func (a *adding) fetchKey(ctx context.Context, m *machine) error {
+// fetchRecoveryKey moves the recovery key from the node to a local file. It deletes the node's copy only after the cluster has confirmed the key.
+func (a *addRun) fetchRecoveryKey(ctx context.Context, m *machine) error {
 	reply, err := m.call(Request{Op: OpReadKey})
 	if err != nil || reply.Secret == "" {
 		return err
 	}
 	file := cmp.Or(a.opts.KeyFile, filepath.Join(a.Dir, fmt.Sprintf("recovery-%.8s.key", url.PathEscape(a.cluster.id))))
-	if err := storeKey(file, reply.Secret); err != nil {
+	if err := storeRecoveryKey(file, reply.Secret); err != nil {
 		return Failf(keyFileHint, "the recovery key could not be saved on this computer, and stays on the node: %v", err)
 	}
-	wait.Retry(ctx, aliveWithin, pollEvery, func() bool { // a new cluster takes a moment to reach the newest version of State
+	wait.Retry(ctx, nodeAliveTimeout, pollInterval, func() bool { // retry, because a new cluster takes a moment to upgrade to the newest State version
 		_, err = a.Client.ConfirmRecoveryKey(ctx, api.ConfirmRecoveryRequest{RecoveryKey: reply.Secret})
 		return err == nil || Explain(err).Code == api.CodeUsage
 	})
@@ -95,8 +95,8 @@ func (a *adding) fetchKey(ctx context.Context, m *machine) error {
 	return err
 }
 
-// storeKey writes a file that does not exist, and reads it back.
-func storeKey(file, key string) error {
+// storeRecoveryKey writes the key to file unless the file exists, and then verifies that the file contains the key.
+func storeRecoveryKey(file, key string) error {
 	if _, err := os.Lstat(file); errors.Is(err, fs.ErrNotExist) {
 		if err := durable.WriteFile(file, []byte(key), 0o600); err != nil {
 			return err

@@ -7,6 +7,7 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/isonomia-mesh/isonomia/internal/testkit"
 	"github.com/isonomia-mesh/isonomia/internal/text/shellword"
 )
 
@@ -46,9 +47,7 @@ func TestSource(t *testing.T) {
 	wantError(t, err, "cannot be verified")
 	os.WriteFile(filepath.Join(dir, sumsFile), []byte(sums), 0o600)
 	source, err := OpenSource(dir)
-	if err != nil {
-		t.Fatal(err)
-	}
+	testkit.Check(t, err)
 	for output, want := range map[string]string{
 		"arch=x86_64 format=deb":              "amd64.deb does not have the checksum",
 		"arch=x86_64 format=deb installed=/a": "amd64.tar.gz does not",
@@ -69,9 +68,9 @@ func TestSource(t *testing.T) {
 func TestStoreKeyReplacesNothing(t *testing.T) {
 	t.Parallel()
 	file := filepath.Join(t.TempDir(), "key")
-	wantError(t, storeKey(file, "one\n"), "")
-	wantError(t, storeKey(file, "two\n"), "other contents")
-	wantError(t, storeKey(file, "one\n"), "")
+	wantError(t, storeRecoveryKey(file, "one\n"), "")
+	wantError(t, storeRecoveryKey(file, "two\n"), "other contents")
+	wantError(t, storeRecoveryKey(file, "one\n"), "")
 }
 
 func TestShellDoesNotRunData(t *testing.T) {
@@ -79,12 +78,10 @@ func TestShellDoesNotRunData(t *testing.T) {
 	for _, program := range []string{"sh", "bash"} {
 		dir := t.TempDir()
 		s, err := startShell(t.Context(), "sh", "-c", "printf banner; exec "+program)
-		if err != nil {
-			t.Fatal(err)
-		}
+		testkit.Check(t, err)
 		data := bytes.Repeat([]byte(": >"+shellword.Quote(dir+"/ran")+"\n"), 10000)
-		wantError(t, s.put(dir+"/it's", data), "")
-		wantError(t, s.put(dir+"/missing/file", data), "missing/file")
+		wantError(t, s.uploadFile(dir+"/it's", data), "")
+		wantError(t, s.uploadFile(dir+"/missing/file", data), "missing/file")
 		_, err = s.run("true")
 		wantError(t, err, "connection broke")
 		if _, err := os.Stat(dir + "/ran"); err == nil {

@@ -18,58 +18,58 @@ import (
 //go:embed survey.sh
 var surveyScript string
 
-// survey is the output of survey.sh.
-type survey struct {
-	os, arch  string // as Go names them
-	instance  string // differs between any two running machines
-	machine   string // outlasts a reboot
+// machineSurvey holds the basic facts about a machine that the script survey.sh prints.
+type machineSurvey struct {
+	os, arch  string // as in GOOS and GOARCH
+	instance  string // an ID that differs between any two running machines
+	machine   string // an ID that stays the same across reboots
 	systemd   bool
-	format    Format // of its package manager
-	installed string // path of its program
-	sha256    string // of that
-	packaged  bool   // that belongs to a package
+	format    Format // the package format of the machine's package manager
+	installed string // the path of the installed isonomia program, if any
+	sha256    string // the installed program's hash
+	packaged  bool   // the installed program belongs to a deb or rpm package
 }
 
-func parseSurvey(output string) survey {
+func parseSurvey(output string) machineSurvey {
 	v := map[string]string{}
 	for line := range strings.Lines(output) {
 		key, value, _ := strings.Cut(strings.TrimSpace(line), "=")
 		v[key] = value
 	}
-	return survey{os: strings.ToLower(v["os"]), arch: cmp.Or(map[string]string{"x86_64": "amd64", "aarch64": "arm64"}[v["arch"]], v["arch"]),
+	return machineSurvey{os: strings.ToLower(v["os"]), arch: cmp.Or(map[string]string{"x86_64": "amd64", "aarch64": "arm64"}[v["arch"]], v["arch"]),
 		instance: v["instance"], machine: v["machine"], systemd: v["systemd"] != "", format: Format(v["format"]),
 		installed: v["installed"], sha256: v["sha256"], packaged: v["packaged"] != ""}
 }
 
-// makeStage enters a directory that ends with the shell. It is beside the data directory, because /tmp may forbid
-// programs. A power failure leaves one behind, which a later run removes.
-const makeStage = `find /var/lib -maxdepth 1 -name '.isonomia-stage.*' -mtime +0 -exec rm -rf {} +
+// makeStagingDirScript creates and enters a temporary directory that is deleted when the shell exits. It is under /var/lib, because /tmp may be
+// mounted noexec. It also deletes old directories that a power failure left behind.
+const makeStagingDirScript = `find /var/lib -maxdepth 1 -name '.isonomia-stage.*' -mtime +0 -exec rm -rf {} +
 stage=$(mktemp -d /var/lib/.isonomia-stage.XXXXXX) && trap 'rm -rf "$stage"' EXIT && trap 'exit 1' HUP PIPE TERM && cd "$stage" && chmod 755 .`
 
-// unpack has the commands that make ./usr/bin/isonomia of a payload.
-var unpack = map[Format]string{
+// unpackCommands has, for each format, the shell command that extracts ./usr/bin/isonomia from an uploaded file.
+var unpackCommands = map[Format]string{
 	Plain: "mkdir -p usr/bin && gzip -dc <%s >usr/bin/isonomia && chmod 755 usr/bin/isonomia",
 	Deb:   "dpkg-deb -x %s .",
 	RPM:   "if command -v cpio; then rpm2cpio %[1]s | cpio -id --no-absolute-filenames; else rpm2archive - <%[1]s | tar -xzf -; fi",
 }
 
-// requestTimeout exceeds the installer's own limits. It ends a wait for a machine that is stuck while its sshd answers.
+// requestTimeout ends the wait for a machine that hangs while its sshd still answers. It is longer than the installer's own timeouts.
 const requestTimeout = 15 * time.Minute
 
-// machine is a Target during a command.
+// machine holds the ssh connection to a Target, and the state of the work on it, during one command.
 type machine struct {
 	Target
 	shell    *shell
-	survey   survey
+	survey   machineSurvey
 	facts    Facts
 	steps    []Step
-	packages []string // to install
+	packages []string // the distribution packages to install
 	done     bool
 	warnings []string
 	err      error
 }
 
-// connect opens a root shell, and surveys the machine.
+// connect opens a root shell on the machine over ssh, and runs survey.sh there.
 func (m *machine) connect(ctx context.Context, password func(destination string, again bool) (string, error)) (err error) {
 	if m.shell, err = startShell(ctx, "ssh", sshArguments(m.Target, password != nil)...); err != nil {
 		return err
@@ -91,35 +91,35 @@ func (m *machine) connect(ctx context.Context, password func(destination string,
 	return err
 }
 
-// stage sends p, starts the installer and reads the facts. If p is nil, the installed program is the one on offer.
-func (m *machine) stage(p *payload) error {
+// startInstaller uploads p, starts the installer on the machine, and reads its facts. If p is nil, it uses the program that is already installed.
+func (m *machine) startInstaller(p *payload) error {
 	s := Settings{Installed: m.survey.installed, Offered: m.survey.installed, Name: m.Name, Advertise: m.Advertise}
-	if _, err := m.shell.run(makeStage); err != nil {
+	if _, err := m.shell.run(makeStagingDirScript); err != nil {
 		return err
 	}
 	if p != nil {
 		s.Offered, s.Format, s.Package = "./usr/bin/isonomia", p.format, "./isonomia."+cmp.Or(string(p.format), "gz")
-		if err := m.shell.put(s.Package, p.data()); err != nil {
+		if err := m.shell.uploadFile(s.Package, p.data()); err != nil {
 			return fmt.Errorf("send %s: %w", p.name, err)
 		}
-		if _, err := m.shell.run(fmt.Sprintf(unpack[p.format], s.Package) + " && " + s.Offered + " help >/dev/null"); err != nil {
+		if _, err := m.shell.run(fmt.Sprintf(unpackCommands[p.format], s.Package) + " && " + s.Offered + " help >/dev/null"); err != nil {
 			return fmt.Errorf("%s does not run on that machine: %w", p.name, err)
 		}
 	}
-	// The first releases have no installer. For a downgrade to one, the installed program serves.
-	m.shell.begin(fmt.Sprintf(`for program in %s %s ""; do "$program" help node installer >/dev/null 2>&1 && break; done
+	// The first releases have no installer command, so a downgrade to one of them uses the installed program's.
+	m.shell.startScript(fmt.Sprintf(`for program in %s %s ""; do "$program" help node installer >/dev/null 2>&1 && break; done
 if [ "$program" ]; then "$program" node installer %s; else ! echo "that release cannot be installed over SSH"; fi`, shellword.Quote(s.Offered), shellword.Quote(s.Installed), shellword.Quote(m.shell.mark)))
-	if _, err := m.shell.expect(Greeting); err != nil {
+	if _, err := m.shell.expectMarker(Greeting); err != nil {
 		return err
 	}
 	_, err := m.call(Request{Op: OpFacts, Settings: s})
 	return err
 }
 
-// outside returns the agent's port on the host to which ssh connects. In a cloud, the node's own address is often private.
-func (m *machine) outside(ctx context.Context) string {
+// externalAddress returns the agent's port on the host to which ssh connects. In a cloud, the node's own address is often private.
+func (m *machine) externalAddress(ctx context.Context) string {
 	host, port, _ := net.SplitHostPort(m.facts.Address)
-	settings, _ := exec.CommandContext(ctx, "ssh", append([]string{"-G"}, sshArguments(m.Target, false)...)...).Output() // else the own address stands
+	settings, _ := exec.CommandContext(ctx, "ssh", append([]string{"-G"}, sshArguments(m.Target, false)...)...).Output() // on an error, the node's own address is used
 	for line := range strings.Lines(string(settings)) {
 		if name, ok := strings.CutPrefix(strings.TrimSpace(line), "hostname "); ok {
 			host = name
@@ -128,7 +128,7 @@ func (m *machine) outside(ctx context.Context) string {
 	return net.JoinHostPort(host, port)
 }
 
-// call asks the installer, and keeps the facts of its reply.
+// call sends a request to the machine's installer, and updates m.facts from the reply.
 func (m *machine) call(req Request) (reply Reply, err error) {
 	line, err := json.Marshal(req)
 	if err != nil {
@@ -136,7 +136,7 @@ func (m *machine) call(req Request) (reply Reply, err error) {
 	}
 	defer time.AfterFunc(requestTimeout, m.shell.close).Stop()
 	m.shell.send(string(line))
-	answer, output, err := m.shell.await()
+	answer, output, err := m.shell.readUntilMarker()
 	switch {
 	case err != nil:
 		return reply, err

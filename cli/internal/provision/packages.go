@@ -9,15 +9,15 @@ import (
 	"github.com/isonomia-mesh/isonomia/node/api"
 )
 
-// choosePackages decides what each machine gets from its distribution. It gets nothing that the person has not agreed to.
-func (a *adding) choosePackages() (err error) {
+// choosePackages decides which distribution packages to install on each machine: only those that the user requested or agreed to.
+func (a *addRun) choosePackages() (err error) {
 	var offered []string
 	for _, m := range a.machines {
 		if f := m.facts; f.LacksRuntime && f.Cluster == "" && f.PackageManager != "" {
 			offered = append(offered, f.Name)
 		}
 	}
-	accepted, named := false, namesRuntime(a.opts.Packages)
+	accepted, named := false, includesContainerRuntime(a.opts.Packages)
 	if len(offered) > 0 && a.opts.Offer != nil && !named && !a.DryRun {
 		if accepted, err = a.opts.Offer(offered); err != nil {
 			return err
@@ -31,41 +31,41 @@ func (a *adding) choosePackages() (err error) {
 		}
 		switch {
 		case (m.packages != nil || wantsRuntime) && !m.facts.Maintains:
-			m.err = tooOld(m.facts)
+			m.err = tooOldError(m.facts)
 		case m.packages != nil && m.facts.PackageManager == "":
 			m.err = Failf("install "+strings.Join(m.packages, ", ")+" there yourself", "this machine has neither apt-get nor dnf")
 		}
 	}
-	return a.failure(unchanged)
+	return a.combinedError(unchangedOutcome)
 }
 
-func tooOld(f Facts) error {
+func tooOldError(f Facts) error {
 	return Failf("upgrade the node first: isonomia node upgrade", "the node's version %s does not support this command", f.Offered.Version)
 }
 
-func namesRuntime(packages []string) bool {
+func includesContainerRuntime(packages []string) bool {
 	return slices.Contains(packages, ospackage.Runtime) || slices.Contains(packages, "crun")
 }
 
 func isAboutContainers(f doctor.Finding) bool { return f.Code == doctor.CodeContainers }
 
-func (a *adding) installPackages(m *machine) error {
+func (a *addRun) installPackages(m *machine) error {
 	if m.packages == nil {
 		return nil
 	}
 	a.sayf(m, "installing %s with %s", strings.Join(m.packages, ", "), m.facts.PackageManager)
 	_, err := m.call(Request{Op: OpPackages, Packages: m.packages})
 	if err == nil && slices.Contains(m.packages, "drbd-utils") {
-		err = a.tryMirror(m)
+		err = a.checkMirrorSupport(m)
 	}
-	if err != nil || !namesRuntime(m.packages) {
+	if err != nil || !includesContainerRuntime(m.packages) {
 		return err
 	}
-	return a.tryContainer(m)
+	return a.checkContainerRuntime(m)
 }
 
-// tryMirror warns if DRBD's programs were not all that a machine lacked.
-func (a *adding) tryMirror(m *machine) error {
+// checkMirrorSupport warns if a machine still cannot host mirrors after the DRBD tools were installed.
+func (a *addRun) checkMirrorSupport(m *machine) error {
 	reply, err := m.call(Request{Op: OpDoctor})
 	for _, f := range reply.Findings {
 		if f.Code == doctor.CodeMirror && f.Status != doctor.OK {
@@ -75,11 +75,11 @@ func (a *adding) tryMirror(m *machine) error {
 	return err
 }
 
-// tryContainer warns if a machine runs no container with the runtime that it has just got.
-func (a *adding) tryContainer(m *machine) error {
+// checkContainerRuntime reports it if a machine still cannot run containers after a runtime was installed.
+func (a *addRun) checkContainerRuntime(m *machine) error {
 	reply, err := m.call(Request{Op: OpDoctor})
 	if i := slices.IndexFunc(reply.Findings, isAboutContainers); i >= 0 {
-		return a.judge(m, reply.Findings[i:i+1])
+		return a.reportFindings(m, reply.Findings[i:i+1])
 	}
 	return err
 }
@@ -91,8 +91,8 @@ func (m *machine) allSteps() []Step {
 	return append([]Step{StepPackages}, m.steps...)
 }
 
-// knownWays replaces the names of nodes among the targets by the remembered ways to their machines.
-func knownWays(given []Target, members []api.Member, known map[string]Target) []Target {
+// resolveNodeNames replaces each target that is a node's name with the ssh destination and options remembered for that node.
+func resolveNodeNames(given []Target, members []api.Member, known map[string]Target) []Target {
 	targets := slices.Clone(given)
 	for i, t := range given {
 		for _, n := range members {

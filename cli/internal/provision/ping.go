@@ -13,13 +13,13 @@ import (
 )
 
 const (
-	pingPrefix = "isonomia ping "
-	pingSize   = 1200 // the smallest packet with which QUIC can connect
-	pingEvery  = 250 * time.Millisecond
-	pingWithin = 4 * time.Second
+	pingPrefix   = "isonomia ping "
+	pingSize     = 1200 // the smallest UDP payload with which QUIC can connect
+	pingInterval = 250 * time.Millisecond
+	pingTimeout  = 4 * time.Second
 )
 
-// Echo answers Ping until conn is closed. It stands in for an agent that is not installed yet.
+// Echo answers the UDP packets of Ping until conn is closed. It stands in for an agent that is not installed yet.
 func Echo(conn net.PacketConn) {
 	packet := make([]byte, pingSize)
 	for {
@@ -28,20 +28,20 @@ func Echo(conn net.PacketConn) {
 			return
 		}
 		if bytes.HasPrefix(packet[:n], []byte(pingPrefix)) {
-			packet[0] = 0                         // an answer is never answered
-			_, _ = conn.WriteTo(packet[:n], from) // the other end asks again
+			packet[0] = 0                         // break the prefix, so that two echoes cannot answer each other forever
+			_, _ = conn.WriteTo(packet[:n], from) // if this fails, the sender retries
 		}
 	}
 }
 
-// Ping returns the peers at which no Echo answers. It sends from other ports than the agent's, so that it opens no hole
-// in a firewall for the trial of the opposite way.
+// Ping returns the peers at which no Echo answers. It does not send from the agent's port, so that it cannot open a firewall for the test in the
+// opposite direction.
 func Ping(ctx context.Context, peers []string) (silent []string) {
 	silent = slices.Clone(peers)
 	var wg sync.WaitGroup
 	for i, peer := range peers {
 		wg.Go(func() {
-			if answers(ctx, peer) {
+			if answersPing(ctx, peer) {
 				silent[i] = ""
 			}
 		})
@@ -50,20 +50,20 @@ func Ping(ctx context.Context, peers []string) (silent []string) {
 	return slices.DeleteFunc(silent, func(peer string) bool { return peer == "" })
 }
 
-func answers(ctx context.Context, peer string) bool {
+func answersPing(ctx context.Context, peer string) bool {
 	to, err := net.ResolveUDPAddr("udp", peer)
 	if err != nil {
 		return false
 	}
-	conn, err := net.ListenUDP("udp", nil) // not connected: a machine with several addresses may answer from another
+	conn, err := net.ListenUDP("udp", nil) // an unconnected socket, because a machine with several addresses may reply from a different one
 	if err != nil {
 		return false
 	}
 	defer conn.Close()
 	sent, got := make([]byte, pingSize), make([]byte, pingSize)
 	copy(sent, pingPrefix+rand.Text())
-	return wait.Retry(ctx, pingWithin, pingEvery, func() bool {
-		if _, err := conn.WriteTo(sent, to); err != nil || conn.SetReadDeadline(time.Now().Add(pingEvery)) != nil {
+	return wait.Retry(ctx, pingTimeout, pingInterval, func() bool {
+		if _, err := conn.WriteTo(sent, to); err != nil || conn.SetReadDeadline(time.Now().Add(pingInterval)) != nil {
 			return false
 		}
 		_, _, err := conn.ReadFrom(got)

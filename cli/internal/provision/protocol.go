@@ -1,10 +1,10 @@
-// Package provision makes nodes of machines, and upgrades them, over the system's ssh.
+// Package provision installs, upgrades and uninstalls nodes over the system's ssh.
 //
-// Each machine gets one connection. A root shell on it surveys the machine and receives the program into a temporary
-// directory. Then that program serves the connection (package installer), one line of JSON for each Request and Reply.
-// One request makes a whole change and undoes it on failure, so a lost connection leaves nothing half done.
+// Each machine gets one connection. A root shell on it surveys the machine, and receives the program into a temporary directory. That program then
+// serves the connection (package installer), with one line of JSON for each Request and Reply. One request makes a whole change and undoes it on
+// failure, so a lost connection leaves nothing half done.
 //
-// The decisions are pure, in decide.go and rollout.go. They start from what the machines have, so a command can be repeated.
+// The decisions are pure functions in decide.go and rollout.go. They start from the machines' current state, so a command can be repeated.
 package provision
 
 import (
@@ -16,31 +16,31 @@ import (
 	"github.com/isonomia-mesh/isonomia/node/api"
 )
 
-// Greeting is the first line of the installer. Before it, the shell might read a request.
+// Greeting is the installer's first line. A request sent before it might be consumed by the shell instead.
 const Greeting = "installer"
 
-// Op names a request. The two ends may be of different releases: only add to the types of this file.
+// Op is the kind of a request to the installer. The two ends may be of different releases, so only add to the types in this file.
 type Op string
 
-// The first four change nothing.
+// The kinds of requests. The first four do not change the machine.
 const (
-	OpFacts     Op = "facts"      // with Settings; the first request
-	OpDoctor    Op = "doctor"     // with Peers
+	OpFacts     Op = "facts"      // inspect the machine; uses Settings, and must be the first request
+	OpDoctor    Op = "doctor"     // run doctor; uses Peers
 	OpEcho      Op = "echo"       // answer Ping on the agent's port, until OpSetUp
-	OpPing      Op = "ping"       // with Peers
-	OpSetUp     Op = "set_up"     // with Steps, and for StepJoin with Peers and Token
-	OpUpgrade   Op = "upgrade"    // with Steps
-	OpInvite    Op = "invite"     // with Person
-	OpReadKey   Op = "read_key"   // the recovery key
-	OpRemoveKey Op = "remove_key" // the same
-	OpPackages  Op = "packages"   // with Packages
-	OpUninstall Op = "uninstall"  // with Steps
+	OpPing      Op = "ping"       // test UDP connectivity to Peers
+	OpSetUp     Op = "set_up"     // install a node; uses Steps, and Peers and Token for StepJoin
+	OpUpgrade   Op = "upgrade"    // upgrade the node; uses Steps
+	OpInvite    Op = "invite"     // create an admin's invitation for Person
+	OpReadKey   Op = "read_key"   // read the recovery key
+	OpRemoveKey Op = "remove_key" // delete the recovery key
+	OpPackages  Op = "packages"   // install Packages
+	OpUninstall Op = "uninstall"  // remove the node; uses Steps
 )
 
-// Step is a change to a machine.
+// Step is one change that the installer makes to a machine.
 type Step string
 
-// Steps are taken in this order.
+// The steps of an installation or upgrade, in the order in which they run.
 const (
 	StepInstall        Step = "install"
 	StepConfigure      Step = "configure"
@@ -51,10 +51,10 @@ const (
 	StepRestart        Step = "restart"
 )
 
-// StepPackages comes before all others, in a request of its own. It is not undone.
+// StepPackages installs distribution packages. It runs before all other steps, in a separate request, and is never undone.
 const StepPackages Step = "packages"
 
-// The steps of an uninstallation, in their order. The cluster takes the first.
+// The steps of an uninstallation, in order. The cluster performs StepLeave, and the installer performs the others.
 const (
 	StepLeave      Step = "leave"
 	StepStop       Step = "stop"
@@ -62,17 +62,17 @@ const (
 	StepDeleteData Step = "delete_data"
 )
 
-// Format is the form in which the program reaches a machine.
+// Format is the form in which the program is sent to a machine: a bare executable, or a deb or rpm package.
 type Format string
 
-// Each but Plain is the extension of its files.
+// The formats. Except for Plain, each value is also the file extension.
 const (
 	Plain Format = ""
 	Deb   Format = "deb"
 	RPM   Format = "rpm"
 )
 
-// Request is a line to the installer.
+// Request is one JSON line sent to the installer.
 type Request struct {
 	Op       Op       `json:"op"`
 	Settings Settings `json:"settings,omitzero"`
@@ -80,64 +80,64 @@ type Request struct {
 	Peers    []string `json:"peers,omitempty"` // HOST:PORT
 	Token    string   `json:"token,omitempty"`
 	Person   string   `json:"person,omitempty"`
-	Packages []string `json:"packages,omitempty"` // of the distribution
+	Packages []string `json:"packages,omitempty"` // packages of the Linux distribution
 }
 
-// Settings hold for all requests of a connection.
+// Settings are sent with the first request, and apply to all requests on the connection.
 type Settings struct {
-	Installed string `json:"installed"` // path of the machine's program; "" if it has none
-	Offered   string `json:"offered"`   // path of the program that it is to have
-	Package   string `json:"package"`   // path of the package with that program, unless Format is Plain
+	Installed string `json:"installed"` // the path of the installed program, or "" if there is none
+	Offered   string `json:"offered"`   // the path of the program to install
+	Package   string `json:"package"`   // the path of the package that contains it, unless Format is Plain
 	Format    Format `json:"format"`
-	Name      string `json:"name"`      // for a new node; "": the default
-	Advertise string `json:"advertise"` // the same; HOST or HOST:PORT
+	Name      string `json:"name"`      // a new node's name, or "" for the default
+	Advertise string `json:"advertise"` // a new node's HOST or HOST:PORT, or "" for the default
 }
 
-// Reply is a line from the installer.
+// Reply is one JSON line with which the installer answers a Request.
 type Reply struct {
 	Error    *api.Error       `json:"error,omitempty"`
 	Facts    Facts            `json:"facts,omitzero"` // for OpFacts, OpSetUp and OpUpgrade
 	Findings []doctor.Finding `json:"findings,omitempty"`
 	Silent   []string         `json:"silent,omitempty"` // peers that did not answer OpPing
-	Secret   string           `json:"secret,omitempty"` // the token of OpInvite; the key of OpReadKey, if there is one
+	Secret   string           `json:"secret,omitempty"` // the token for OpInvite, or the recovery key (if any) for OpReadKey
 }
 
-// Facts describe a machine's node, or the one that it would get.
+// Facts describe the node on a machine, or the node that an installation would create there.
 type Facts struct {
 	Name    string `json:"name"`
 	Address string `json:"address"` // HOST:PORT
 	Dir     string `json:"dir"`
-	NodeID  string `json:"node_id"` // "" if it has no key
-	Cluster string `json:"cluster"` // "" if it is no member
-	Left    bool   `json:"left"`    // or was removed
+	NodeID  string `json:"node_id"` // empty if the machine has no node key yet
+	Cluster string `json:"cluster"` // the cluster's ID; empty if the machine is not a member
+	Left    bool   `json:"left"`    // the node has left its cluster, or was removed
 
 	HasUnit       bool `json:"has_unit"`
 	Enabled       bool `json:"enabled"`
 	Runs          bool `json:"runs"`
-	ByHand        bool `json:"by_hand"`        // the agent is not the unit's
-	StopsServices bool `json:"stops_services"` // a restart of the agent would stop or move them
+	ByHand        bool `json:"by_hand"`        // the running agent was not started by the systemd unit
+	StopsServices bool `json:"stops_services"` // restarting the agent would stop or move the node's services
 
-	// Installers of earlier releases leave these empty.
-	Maintains      bool   `json:"maintains"`       // it knows OpPackages and OpUninstall
-	PackageManager string `json:"package_manager"` // "" if it has none that the installer knows
-	LacksRuntime   bool   `json:"lacks_runtime"`   // for containers
-	KeepData       string `json:"keep_data"`       // why Dir must not be deleted; "" if it may be
-	// These are only for a machine that is no member.
-	Firewall   string `json:"firewall"`    // the active one; "" if it has none
-	PortsUnset bool   `json:"ports_unset"` // the agent has no close_node_ports, and would read it from the usual file
+	// Installers of earlier releases leave the following fields empty.
+	Maintains      bool   `json:"maintains"`       // the installer supports OpPackages and OpUninstall
+	PackageManager string `json:"package_manager"` // apt-get or dnf; empty if the machine has neither
+	LacksRuntime   bool   `json:"lacks_runtime"`   // the machine has no container runtime
+	KeepData       string `json:"keep_data"`       // why Dir must not be deleted; empty if it may be
+	// Firewall and PortsUnset are set only for a machine that is not yet a member.
+	Firewall   string `json:"firewall"`    // the name of the active firewall, or ""
+	PortsUnset bool   `json:"ports_unset"` // close_node_ports is not set, and the agent would read it from the default configuration file
 
 	Offered   Program `json:"offered"`
 	Installed Program `json:"installed"`
 	Running   Program `json:"running"`
 }
 
-// Program identifies a build. It is zero for one that is absent.
+// Program identifies a build of isonomia. It is the zero value if there is no such program.
 type Program struct {
 	Version string `json:"version"`
 	SHA256  string `json:"sha256"`
 }
 
-// Failf returns an error with a hint.
+// Failf returns an api.Error with the code CodeFailed, a formatted message and a hint.
 func Failf(hint, format string, args ...any) error {
 	return &api.Error{Code: api.CodeFailed, Message: fmt.Sprintf(format, args...), Hint: hint}
 }
@@ -146,7 +146,7 @@ func usagef(hint, format string, args ...any) error {
 	return &api.Error{Code: api.CodeUsage, Message: fmt.Sprintf(format, args...), Hint: hint}
 }
 
-// Explain returns a copy of the api.Error in err, or makes one.
+// Explain returns a copy of the api.Error in err's chain, or else a new api.Error with err's text.
 func Explain(err error) *api.Error {
 	if e, ok := errors.AsType[*api.Error](err); ok {
 		return new(*e)

@@ -12,7 +12,7 @@ import (
 	"github.com/isonomia-mesh/isonomia/node/api"
 )
 
-// Values of api.Member.
+// Values of api.Member's fields Status and Role.
 const (
 	statusAlive    = "alive"
 	statusDraining = "draining"
@@ -22,11 +22,11 @@ const (
 	roleVoter      = "voter"
 )
 
-func alive(n api.Member) bool { return n.Status == statusAlive || n.Status == statusDraining }
-func gone(n api.Member) bool  { return n.Status == statusLeft || n.Status == statusRemoved }
-func votes(n api.Member) bool { return n.Role == roleLeader || n.Role == roleVoter }
+func isAlive(n api.Member) bool { return n.Status == statusAlive || n.Status == statusDraining }
+func hasLeft(n api.Member) bool { return n.Status == statusLeft || n.Status == statusRemoved }
+func isVoter(n api.Member) bool { return n.Role == roleLeader || n.Role == roleVoter }
 
-// upgradeTargets completes the given targets with the known ways to nodes. None means all members.
+// upgradeTargets fills in the given targets with the ssh destinations remembered for their nodes. If none is given, it returns all members.
 func upgradeTargets(given []Target, options []string, members []api.Member, known map[string]Target) ([]Target, error) {
 	targets := slices.Clone(given)
 	var unknown []string
@@ -37,7 +37,7 @@ func upgradeTargets(given []Target, options []string, members []api.Member, know
 		}
 		i := slices.IndexFunc(given, func(t Target) bool { return t.Destination == n.Name || t.Destination == way.Destination })
 		switch {
-		case gone(n):
+		case hasLeft(n):
 		case ok && i >= 0:
 			targets[i] = way
 		case ok && given == nil:
@@ -52,8 +52,8 @@ func upgradeTargets(given []Target, options []string, members []api.Member, know
 	return targets, nil
 }
 
-// upgradeSteps returns what makes a node of c run the offered program.
-func upgradeSteps(m *machine, c cluster, allowDowngrade bool) ([]Step, error) {
+// upgradeSteps returns the steps that make a node of c run the offered program.
+func upgradeSteps(m *machine, c clusterInfo, allowDowngrade bool) ([]Step, error) {
 	f := m.facts
 	switch {
 	case f.Cluster == "":
@@ -82,18 +82,18 @@ func upgradeSteps(m *machine, c cluster, allowDowngrade bool) ([]Step, error) {
 	return []Step{StepInstall, StepRestart}, nil
 }
 
-// checkNewer refuses a version that is older, or may be. The first releases have a commit for a version, and precede
-// all that have a number.
+// checkNewer returns an error if offered is, or may be, older than has. The first releases use a commit hash as their version, and count as older
+// than all numbered ones.
 func checkNewer(offered, has string) error {
 	const hint = "add --allow-downgrade to install this version anyway"
 	numbered := func(version string) string {
-		if !strings.Contains(version, ".") { // a commit may consist of digits
+		if !strings.Contains(version, ".") { // a commit hash, even if it has only digits
 			return ""
 		}
 		return "v" + strings.TrimPrefix(version, "v")
 	}
 	a, b := numbered(offered), numbered(has)
-	// go install numbers by date, and make by commits.
+	// Versions from go install are ordered by date, and those from make by commits, so they cannot be compared.
 	unrelated := semver.IsValid(a) && semver.IsValid(b) && strings.HasPrefix(a, "v0.0.0-") != strings.HasPrefix(b, "v0.0.0-")
 	switch order := semver.Compare(a, b); {
 	case order == 0 || unrelated:
@@ -104,24 +104,24 @@ func checkNewer(offered, has string) error {
 	return nil
 }
 
-// view is the cluster at one moment.
-type view struct {
+// clusterView is the cluster's members and problems at one moment.
+type clusterView struct {
 	members  []api.Member
 	problems []api.Problem
 }
 
-func (v view) member(id string) api.Member {
+func (v clusterView) member(id string) api.Member {
 	if i := slices.IndexFunc(v.members, func(n api.Member) bool { return n.ID == id }); i >= 0 {
 		return v.members[i]
 	}
 	return api.Member{Status: "unknown"}
 }
 
-// next returns the machine whose turn it is: the one that the cluster needs least.
-func (v view) next(pending []*machine) *machine {
+// nextToUpgrade returns the pending machine that the cluster needs least: nodes that are down come first, and the leader last.
+func (v clusterView) nextToUpgrade(pending []*machine) *machine {
 	need := func(m *machine) int {
 		n := v.member(m.facts.NodeID)
-		if !alive(n) {
+		if !isAlive(n) {
 			return -1
 		}
 		return map[string]int{roleVoter: 1, roleLeader: 2}[n.Role]
@@ -129,37 +129,37 @@ func (v view) next(pending []*machine) *machine {
 	return slices.MinFunc(pending, func(a, b *machine) int { return need(a) - need(b) })
 }
 
-// mayRestart keeps a quorum. A sole voter cannot, so there changes wait for its return.
-func (v view) mayRestart(id string) error {
+// checkRestartKeepsQuorum returns an error if restarting the node would lose the quorum. A sole voter may restart anyway; changes then wait for it.
+func (v clusterView) checkRestartKeepsQuorum(id string) error {
 	voters, absent := 0, []string{}
 	for _, n := range v.members {
-		if votes(n) {
-			if voters++; !alive(n) {
+		if isVoter(n) {
+			if voters++; !isAlive(n) {
 				absent = append(absent, n.Name)
 			}
 		}
 	}
-	if n := v.member(id); votes(n) && alive(n) && len(absent) > 0 && voters-len(absent)-1 <= voters/2 {
+	if n := v.member(id); isVoter(n) && isAlive(n) && len(absent) > 0 && voters-len(absent)-1 <= voters/2 {
 		return Failf("first bring the absent voters back online, or remove them from the cluster", "a restart of %s would lose the quorum, because voters are absent: %s", n.Name, strings.Join(absent, ", "))
 	}
 	return nil
 }
 
-// harms are the problems that an upgrade must not add. Others, such as an unconfirmed key, a new release merely notices.
-var harms = []health.Code{health.NoQuorum, health.NodeDown, health.NodeUnreachable, health.NodeAway, health.NodeSick, health.NodeFaulty,
+// upgradeBlockingProblems stop a rolling upgrade if they are new. Other new problems, such as an unconfirmed key, may just be newly detected.
+var upgradeBlockingProblems = []health.Code{health.NoQuorum, health.NodeDown, health.NodeUnreachable, health.NodeAway, health.NodeSick, health.NodeFaulty,
 	health.ServiceUnavailable, health.InstancesMissing, health.InstanceCrashing, health.InstanceUnhealthy, health.InstanceFailed, health.PortUnanswered,
 	health.Unprotected, health.WritesBlocked, health.ReplicasMissing, health.ReplicaFailing}
 
-// well returns nil if a node is back with the offered version, and nothing is worse than before.
-func (v view) well(f Facts, before view) error {
-	if n := v.member(f.NodeID); !alive(n) || n.Version != f.Offered.Version {
+// checkUpgraded returns nil if a node is back with the offered version, and the cluster has no serious problem that before lacks.
+func (v clusterView) checkUpgraded(f Facts, before clusterView) error {
+	if n := v.member(f.NodeID); !isAlive(n) || n.Version != f.Offered.Version {
 		return fmt.Errorf("the cluster sees node %s as %s, with version %s", f.Name, n.Status, n.Version)
 	}
 	for _, p := range v.problems {
 		same := func(q api.Problem) bool {
 			return p.Code == q.Code && p.System == q.System && p.Service == q.Service && p.Node == q.Node
 		}
-		if slices.Contains(harms, health.Code(p.Code)) && !slices.ContainsFunc(before.problems, same) {
+		if slices.Contains(upgradeBlockingProblems, health.Code(p.Code)) && !slices.ContainsFunc(before.problems, same) {
 			return fmt.Errorf("the cluster reports a new problem: %s", p.Message)
 		}
 	}

@@ -16,75 +16,76 @@ import (
 	"github.com/isonomia-mesh/isonomia/node/api"
 )
 
-// Options are common to Add and Upgrade.
+// Options are the arguments common to Add, Upgrade and Uninstall.
 type Options struct {
 	Targets []Target
 	Source  *Source
-	Client  *api.Client  // nil if this machine knows no cluster
-	Login   *login.Login // that Client uses, if any
-	Dir     string       // of the logins
-	Context string       // for the login to a new cluster; may be ""
+	Client  *api.Client  // nil if this computer is not connected to any cluster
+	Login   *login.Login // the login that Client uses, if any
+	Dir     string       // the directory in which logins are stored
+	Context string       // the context name for a new cluster's login; may be empty
 	DryRun  bool
 
-	Password func(destination string, again bool) (string, error) // for sudo; nil without a terminal
+	Password func(destination string, again bool) (string, error) // asks for a sudo password; nil without a terminal
 	Progress func(destination, text string)
 }
 
-// Report says what a command did. It is valid also after an error.
+// Report says what a command did on each machine. It is valid even if the command returned an error.
 type Report struct {
 	Cluster     string          `json:"cluster,omitempty"`
-	Login       string          `json:"login,omitempty"`        // the person, if the command logged in
-	RecoveryKey string          `json:"recovery_key,omitempty"` // the file, if the command wrote it
+	Login       string          `json:"login,omitempty"`        // the user's name, if the command logged in to a new cluster
+	RecoveryKey string          `json:"recovery_key,omitempty"` // the path of the recovery key's file, if the command wrote one
 	Machines    []MachineReport `json:"machines"`
 	Switched    string          `json:"-"` // see login.Login.Switched
 }
 
-// MachineReport is the part of a Report on one machine.
+// MachineReport is the part of a Report that concerns one machine.
 type MachineReport struct {
 	Destination string     `json:"destination"`
 	Node        string     `json:"node,omitempty"`
 	Address     string     `json:"address,omitempty"`
-	Version     string     `json:"version,omitempty"`  // of its running agent
-	Steps       []Step     `json:"steps"`              // that it needed
-	Packages    []string   `json:"packages,omitempty"` // of the step "packages"
+	Version     string     `json:"version,omitempty"`  // the version of the running agent
+	Steps       []Step     `json:"steps"`              // the steps that the machine needed
+	Packages    []string   `json:"packages,omitempty"` // the packages for StepPackages
 	Done        bool       `json:"done"`
 	Warnings    []string   `json:"warnings,omitempty"`
 	Error       *api.Error `json:"error,omitempty"`
 }
 
 const (
-	atOnce    = 8 // machines
-	pollEvery = 200 * time.Millisecond
-	unchanged = "no machine was changed"
+	maxParallelMachines = 8 // how many machines are worked on concurrently
+	pollInterval        = 200 * time.Millisecond
+	unchangedOutcome    = "no machine was changed"
 )
 
-// run is one command.
-type run struct {
+// commandRun holds the state of one Add, Upgrade or Uninstall across all its machines.
+type commandRun struct {
 	Options
-	notes    notes
-	machines []*machine
-	report   Report
-	saying   sync.Mutex // guards Progress
+	known      knownMachines
+	machines   []*machine
+	report     Report
+	progressMu sync.Mutex // serializes calls to Progress
 }
 
-func (r *run) sayf(m *machine, format string, args ...any) {
-	r.saying.Lock()
-	defer r.saying.Unlock()
+func (r *commandRun) sayf(m *machine, format string, args ...any) {
+	r.progressMu.Lock()
+	defer r.progressMu.Unlock()
 	r.Progress(m.Destination, fmt.Sprintf(format, args...))
 }
 
-func (r *run) warn(m *machine, text string) {
+func (r *commandRun) warn(m *machine, text string) {
 	m.warnings = append(m.warnings, text)
 	r.sayf(m, "warning: %s", text)
 }
 
-// inspect connects to the targets and reads their facts. With keepPackages, a machine that has the package is sent nothing.
-func (r *run) inspect(ctx context.Context, keepPackages bool) error {
-	for _, t := range r.Targets { // one after the other, for ssh and sudo may ask questions
+// inspect connects to the targets and reads their facts. With keepPackages, nothing is uploaded to a machine that has Isonomia's deb or rpm
+// installed.
+func (r *commandRun) inspect(ctx context.Context, keepPackages bool) error {
+	for _, t := range r.Targets { // connect one at a time, because ssh and sudo may prompt the user
 		m := &machine{Target: t}
 		r.sayf(m, "connecting")
 		if m.err = m.connect(ctx, r.Password); m.err == nil {
-			m.err = suitable(m, r.machines)
+			m.err = checkSuitable(m, r.machines)
 		}
 		if m.err == nil && !(keepPackages && m.survey.packaged) {
 			_, m.err = r.Source.choose(m.survey)
@@ -93,31 +94,31 @@ func (r *run) inspect(ctx context.Context, keepPackages bool) error {
 			return ctx.Err()
 		}
 	}
-	if err := r.failure(unchanged); err != nil {
+	if err := r.combinedError(unchangedOutcome); err != nil {
 		return err
 	}
-	return r.each(r.machines, unchanged, func(m *machine) error {
+	return r.forEachMachine(r.machines, unchangedOutcome, func(m *machine) error {
 		if keepPackages && m.survey.packaged {
 			r.sayf(m, "using the installed package")
-			return m.stage(nil)
+			return m.startInstaller(nil)
 		}
-		file, _ := r.Source.choose(m.survey) // it has succeeded above
+		file, _ := r.Source.choose(m.survey) // the same call succeeded above
 		p, err := file.load()
 		if err != nil {
 			return err
 		}
 		if p.format == Plain && p.sha256 == m.survey.sha256 {
-			return m.stage(nil)
+			return m.startInstaller(nil)
 		}
 		r.sayf(m, "sending %s (%s)", p.name, words.ByteSize(int64(len(p.data()))))
-		return m.stage(p)
+		return m.startInstaller(p)
 	})
 }
 
-// each calls f for several machines at once, and returns their failure.
-func (r *run) each(machines []*machine, outcome string, f func(*machine) error) error {
+// forEachMachine calls f for the machines concurrently, and returns their combined error.
+func (r *commandRun) forEachMachine(machines []*machine, outcome string, f func(*machine) error) error {
 	var g errgroup.Group
-	g.SetLimit(atOnce)
+	g.SetLimit(maxParallelMachines)
 	for _, m := range machines {
 		g.Go(func() error {
 			m.err = f(m)
@@ -127,11 +128,11 @@ func (r *run) each(machines []*machine, outcome string, f func(*machine) error) 
 	if g.Wait() == nil {
 		return nil
 	}
-	return r.failure(outcome)
+	return r.combinedError(outcome)
 }
 
-// failure makes one error of those of all machines. outcome says how things stand.
-func (r *run) failure(outcome string) error {
+// combinedError merges the errors of all machines into one, or returns nil. outcome, its first line, says what state things were left in.
+func (r *commandRun) combinedError(outcome string) error {
 	all := &api.Error{Message: outcome}
 	var hints []string
 	for _, m := range r.machines {
@@ -151,18 +152,18 @@ func (r *run) failure(outcome string) error {
 	return all
 }
 
-// remember notes the way to each machine that has a node.
-func (r *run) remember() error {
+// saveKnownMachines stores the ssh destination of each machine that has a node, for later commands.
+func (r *commandRun) saveKnownMachines() error {
 	for _, m := range r.machines {
 		if m.facts.NodeID != "" {
-			r.notes.Nodes[m.facts.NodeID] = m.Target
+			r.known.Nodes[m.facts.NodeID] = m.Target
 		}
 	}
-	return r.notes.write(r.Dir)
+	return r.known.write(r.Dir)
 }
 
 // finish closes the connections, and completes the report.
-func (r *run) finish(ctx context.Context, err error) (Report, error) {
+func (r *commandRun) finish(ctx context.Context, err error) (Report, error) {
 	var closing sync.WaitGroup
 	defer closing.Wait()
 	r.report.Machines = []MachineReport{}
@@ -183,7 +184,7 @@ func (r *run) finish(ctx context.Context, err error) (Report, error) {
 	return r.report, err
 }
 
-func describe(steps []Step) string {
+func describeSteps(steps []Step) string {
 	names := make([]string, len(steps))
 	for i, s := range steps {
 		names[i] = string(s)

@@ -22,24 +22,25 @@ import (
 )
 
 const (
-	maxLine     = 1 << 20
-	maxKept     = 20 // lines of output
-	closeWithin = 5 * time.Second
+	maxLineBytes       = 1 << 20
+	maxKeptOutputLines = 20 // the lines of output kept for error messages
+	shellCloseTimeout  = 5 * time.Second
 )
 
-// shell is a POSIX shell at the other end of a program's stdin and stdout. Shells read ahead, so data are sent only
-// after their reader has given a signal.
+// shell is a POSIX shell on a machine, driven through ssh's stdin and stdout. Shells read ahead, so data is sent only after the command that reads it
+// has printed a marker line.
 type shell struct {
-	cmd    *exec.Cmd
-	in     io.WriteCloser
-	out    *bufio.Scanner
-	stderr bytes.Buffer // of ssh itself; read only after close
-	mark   string       // begins a signal, which no banner or start-up file can resemble
-	heard  bool
-	closed sync.Once
+	cmd          *exec.Cmd
+	in           io.WriteCloser
+	out          *bufio.Scanner
+	stderr       bytes.Buffer // ssh's own error output; read it only after close
+	mark         string       // a random prefix for marker lines, which no banner or profile can imitate
+	hasResponded bool
+	closed       sync.Once
 }
 
-// sshArguments has the remote command "sh", which means the same in every login shell. Of two values ssh takes the first.
+// sshArguments returns the arguments for ssh to run "sh", which works in every login shell. The user's options come first, so that they take
+// precedence.
 func sshArguments(t Target, canAsk bool) []string {
 	options := slices.Concat(t.Options, []string{"ClearAllForwardings=yes", "RemoteCommand=none", "ConnectTimeout=20", "ServerAliveInterval=10", "LogLevel=ERROR"})
 	if !canAsk {
@@ -54,7 +55,7 @@ func sshArguments(t Target, canAsk bool) []string {
 
 func startShell(ctx context.Context, program string, args ...string) (s *shell, err error) {
 	s = &shell{cmd: exec.CommandContext(ctx, program, args...), mark: "isonomia-" + rand.Text() + " "}
-	s.cmd.Stderr, s.cmd.WaitDelay = &s.stderr, time.Second // a ControlMaster outlives ssh, and holds its stderr
+	s.cmd.Stderr, s.cmd.WaitDelay = &s.stderr, time.Second // WaitDelay is needed because a ControlMaster outlives ssh, and keeps its stderr open
 	if s.in, err = s.cmd.StdinPipe(); err != nil {
 		return nil, err
 	}
@@ -63,7 +64,7 @@ func startShell(ctx context.Context, program string, args ...string) (s *shell, 
 		return nil, err
 	}
 	s.out = bufio.NewScanner(out)
-	s.out.Buffer(nil, maxLine)
+	s.out.Buffer(nil, maxLineBytes)
 	s.cmd.Cancel = func() error { return errors.Join(s.cmd.Process.Kill(), s.in.Close(), out.Close()) }
 	if err := s.cmd.Start(); err != nil {
 		return nil, Failf("install OpenSSH's client", "%v", err)
@@ -72,48 +73,48 @@ func startShell(ctx context.Context, program string, args ...string) (s *shell, 
 	return s, err
 }
 
-// close ends the shell's input, and waits for it to tidy up.
+// close closes the shell's input, and waits for the shell to clean up and exit.
 func (s *shell) close() {
 	s.closed.Do(func() {
 		s.in.Close()
-		defer time.AfterFunc(closeWithin, func() { _ = s.cmd.Process.Kill() }).Stop()
-		_ = s.cmd.Wait() // stderr says more
+		defer time.AfterFunc(shellCloseTimeout, func() { _ = s.cmd.Process.Kill() }).Stop()
+		_ = s.cmd.Wait() // the captured stderr explains a failure better than the exit status
 	})
 }
 
-// send drops errors: the next await tells why the connection has ended.
+// send writes a line to the shell. It ignores errors, because the next readUntilMarker reports why the connection ended.
 func (s *shell) send(line string) { _, _ = io.WriteString(s.in, line+"\n") }
 
-// signal returns a command that makes await return word.
-func (s *shell) signal(word string) string { return `printf '\n%s\n' "` + s.mark + word + `"` }
+// markerCommand returns a shell command that prints a marker line, which makes readUntilMarker return word.
+func (s *shell) markerCommand(word string) string { return `printf '\n%s\n' "` + s.mark + word + `"` }
 
-// await returns the next signal, and the last lines before it.
-func (s *shell) await() (signal, output string, err error) {
+// readUntilMarker returns the word of the next marker line, and the last lines of output before it.
+func (s *shell) readUntilMarker() (signal, output string, err error) {
 	var lines []string
 	for s.out.Scan() {
 		if word, ok := strings.CutPrefix(s.out.Text(), s.mark); ok {
-			s.heard = true
+			s.hasResponded = true
 			return word, strings.TrimSpace(strings.Join(lines, "\n")), nil
 		}
-		lines = append(lines[max(0, len(lines)-maxKept):], s.out.Text())
+		lines = append(lines[max(0, len(lines)-maxKeptOutputLines):], s.out.Text())
 	}
 	s.close()
 	why := cmp.Or(words.OneLine(strings.Join(lines, "\n")+"\n"+s.stderr.String()), s.cmd.ProcessState.String())
-	if s.heard {
+	if s.hasResponded {
 		return "", "", &api.Error{Code: api.CodeUnreachable, Message: "the SSH connection broke: " + why, Hint: "repeat the command"}
 	}
 	return "", "", &api.Error{Code: api.CodeUnreachable, Message: "no SSH connection: " + why,
 		Hint: "check that plain ssh gets a shell on that machine; if ssh asks about a host key or a password, run this command in a terminal"}
 }
 
-// begin starts a script. In braces, one that is cut short does not run. A failure ends the shell, which would
-// otherwise take unread data for commands.
-func (s *shell) begin(script string) {
-	s.send("{ {\n" + script + "\n} && " + s.signal("ok") + " || { " + s.signal("failed") + "; exit 1; }; }")
+// startScript sends a script inside braces, so that it does not run if it is truncated. A failure exits the shell, which would otherwise execute
+// unread data as commands.
+func (s *shell) startScript(script string) {
+	s.send("{ {\n" + script + "\n} && " + s.markerCommand("ok") + " || { " + s.markerCommand("failed") + "; exit 1; }; }")
 }
 
-func (s *shell) expect(want string) (output string, err error) {
-	got, output, err := s.await()
+func (s *shell) expectMarker(want string) (output string, err error) {
+	got, output, err := s.readUntilMarker()
 	if err == nil && got != want {
 		err = errors.New(cmp.Or(words.OneLine(output), "a command failed without a message"))
 	}
@@ -121,29 +122,29 @@ func (s *shell) expect(want string) (output string, err error) {
 }
 
 func (s *shell) run(script string) (output string, err error) {
-	s.begin(script)
-	return s.expect("ok")
+	s.startScript(script)
+	return s.expectMarker("ok")
 }
 
-// put writes a file, and checks what has arrived.
-func (s *shell) put(name string, data []byte) error {
-	s.begin(fmt.Sprintf("%s && head -c %d | { cat >%[3]s || ! cat >/dev/null; } && sha256sum <%[3]s", s.signal("ready"), len(data), shellword.Quote(name)))
-	if _, err := s.expect("ready"); err != nil {
+// uploadFile writes data to a file on the machine, and verifies its checksum.
+func (s *shell) uploadFile(name string, data []byte) error {
+	s.startScript(fmt.Sprintf("%s && head -c %d | { cat >%[3]s || ! cat >/dev/null; } && sha256sum <%[3]s", s.markerCommand("ready"), len(data), shellword.Quote(name)))
+	if _, err := s.expectMarker("ready"); err != nil {
 		return err
 	}
-	_, _ = s.in.Write(data) // as in send
-	sum, err := s.expect("ok")
+	_, _ = s.in.Write(data) // a write error is reported by the next read
+	sum, err := s.expectMarker("ok")
 	if err == nil && !strings.HasPrefix(sum, checksum(data)) {
 		return errors.New("the file was damaged while it was copied to the machine")
 	}
 	return err
 }
 
-// sudo continues in a shell of root. It sends a password only when sudo asks for one.
+// sudo replaces the shell with a root shell. It sends a password only when sudo asks for one.
 func (s *shell) sudo(password func(again bool) (string, error)) error {
-	s.send("{ sudo -S -p " + shellword.Quote("\n"+s.mark+"password\n") + " sh -c " + shellword.Quote(s.signal("ok")+"; exec sh") + "; " + s.signal("failed") + "; exit; }")
+	s.send("{ sudo -S -p " + shellword.Quote("\n"+s.mark+"password\n") + " sh -c " + shellword.Quote(s.markerCommand("ok")+"; exec sh") + "; " + s.markerCommand("failed") + "; exit; }")
 	for again := false; ; again = true {
-		signal, output, err := s.await()
+		signal, output, err := s.readUntilMarker()
 		if err != nil || signal == "ok" {
 			return err
 		}

@@ -23,13 +23,13 @@ import (
 )
 
 const (
-	sumsFile   = "SHA256SUMS"
-	archiveExt = "tar.gz"
-	maxPayload = 512 << 20
-	fromHint   = "run make dist in a clone of Isonomia, and add --from dist"
+	sumsFile        = "SHA256SUMS"
+	archiveExt      = "tar.gz"
+	maxPayloadBytes = 512 << 20
+	fromFlagHint    = "run make dist in a clone of Isonomia, and add --from dist"
 )
 
-// Source has the files from which machines can get the program.
+// Source is a set of release files (executables, archives or packages) from which Isonomia can be installed on machines.
 type Source struct {
 	name  string
 	files []sourceFile
@@ -41,28 +41,28 @@ type sourceFile struct {
 	load           func() (*payload, error)
 }
 
-// payload is what a machine is sent.
+// payload is the program or package that is uploaded to a machine.
 type payload struct {
 	name   string
 	format Format
-	sha256 string        // of a Plain program
-	data   func() []byte // a package, or a program in gzip
+	sha256 string        // the program's hash, if the format is Plain
+	data   func() []byte // the package, or the gzipped program
 }
 
-// OpenSource takes a directory of make dist, one of its files, or a program. "" is the running program.
+// OpenSource opens a directory created by "make dist", one file in such a directory, or an executable. "" means the running program.
 func OpenSource(from string) (*Source, error) {
 	if from == "" {
 		exe, err := os.Executable()
-		return &Source{name: "this program", files: []sourceFile{newFile(exe, runtime.GOOS+"/"+runtime.GOARCH, Plain, "")}}, err
+		return &Source{name: "this program", files: []sourceFile{newSourceFile(exe, runtime.GOOS+"/"+runtime.GOARCH, Plain, "")}}, err
 	}
 	info, err := os.Stat(from)
 	if err != nil {
-		return nil, usagef(fromHint, "--from: %v", err)
+		return nil, usagef(fromFlagHint, "--from: %v", err)
 	}
 	s, dir := &Source{name: from}, from
 	if !info.IsDir() {
 		if arch := programArch(from, info); arch != "" {
-			s.files = []sourceFile{newFile(from, "linux/"+arch, Plain, "")}
+			s.files = []sourceFile{newSourceFile(from, "linux/"+arch, Plain, "")}
 			return s, nil
 		}
 		dir = filepath.Dir(from)
@@ -77,12 +77,12 @@ func OpenSource(from string) (*Source, error) {
 		}
 	}
 	if s.files == nil {
-		return nil, usagef(fromHint, "--from %s has no archive or package that %s lists", from, sumsFile)
+		return nil, usagef(fromFlagHint, "--from %s has no archive or package that %s lists", from, sumsFile)
 	}
 	return s, nil
 }
 
-// programArch returns "" for a file that is no ELF program.
+// programArch returns the architecture of an ELF executable, or "" for any other file.
 func programArch(path string, info fs.FileInfo) string {
 	if !info.Mode().IsRegular() {
 		return ""
@@ -98,17 +98,17 @@ func programArch(path string, info fs.FileInfo) string {
 func parseSums(dir, text string) (files []sourceFile) {
 	line := regexp.MustCompile(`(?m)^([0-9a-f]{64}) [ *](?:\./)?(isonomia_[\w.+~-]+_([a-z]+)_([a-z0-9]+)\.(tar\.gz|deb|rpm))\r?$`)
 	for _, m := range line.FindAllStringSubmatch(text, -1) {
-		files = append(files, newFile(filepath.Join(dir, m[2]), m[3]+"/"+m[4], Format(strings.TrimSuffix(m[5], archiveExt)), m[1]))
+		files = append(files, newSourceFile(filepath.Join(dir, m[2]), m[3]+"/"+m[4], Format(strings.TrimSuffix(m[5], archiveExt)), m[1]))
 	}
 	return files
 }
 
-func newFile(path, platform string, format Format, sum string) sourceFile {
-	return sourceFile{path, platform, format, sync.OnceValues(func() (*payload, error) { return load(path, format, sum) })}
+func newSourceFile(path, platform string, format Format, sum string) sourceFile {
+	return sourceFile{path, platform, format, sync.OnceValues(func() (*payload, error) { return loadPayload(path, format, sum) })}
 }
 
-// choose returns the file for a machine. One that has the program keeps its form; a new one prefers a package.
-func (s *Source) choose(m survey) (sourceFile, error) {
+// choose returns the release file for a machine. An existing installation keeps its format; a new one prefers a deb or rpm package.
+func (s *Source) choose(m machineSurvey) (sourceFile, error) {
 	var platforms []string
 	fitting := map[Format][]sourceFile{}
 	for _, f := range s.files {
@@ -118,7 +118,7 @@ func (s *Source) choose(m survey) (sourceFile, error) {
 	}
 	if len(fitting) == 0 {
 		slices.Sort(platforms)
-		return sourceFile{}, Failf(fromHint, "wrong architecture: the machine is %s/%s, and %s is for %s", m.os, m.arch, s.name, strings.Join(slices.Compact(platforms), ", "))
+		return sourceFile{}, Failf(fromFlagHint, "wrong architecture: the machine is %s/%s, and %s is for %s", m.os, m.arch, s.name, strings.Join(slices.Compact(platforms), ", "))
 	}
 	format := Plain
 	if m.packaged || m.installed == "" && fitting[m.format] != nil {
@@ -130,14 +130,14 @@ func (s *Source) choose(m survey) (sourceFile, error) {
 	case len(files) > 1:
 		return sourceFile{}, Failf("choose one of these files with --from", "both %s and %s fit", files[0].path, files[1].path)
 	case m.packaged:
-		return sourceFile{}, Failf(fromHint, "%s was installed by the package manager, and %s has no %s", m.installed, s.name, format)
+		return sourceFile{}, Failf(fromFlagHint, "%s was installed by the package manager, and %s has no %s", m.installed, s.name, format)
 	case m.installed != "":
 		return sourceFile{}, Failf("give a tar.gz archive with --from", "%s was installed without the package manager, and %s has only deb or rpm packages", m.installed, s.name)
 	}
 	return sourceFile{}, Failf("give a tar.gz archive with --from", "the machine's package manager cannot install %s", s.name)
 }
 
-func load(path string, format Format, sum string) (*payload, error) {
+func loadPayload(path string, format Format, sum string) (*payload, error) {
 	f, err := os.Open(path)
 	if err != nil {
 		return nil, err
@@ -148,7 +148,7 @@ func load(path string, format Format, sum string) (*payload, error) {
 		return nil, Failf("copy or build the file again", "%s does not have the checksum that %s lists", path, sumsFile)
 	}
 	if err == nil && strings.HasSuffix(path, archiveExt) {
-		data, err = programIn(data)
+		data, err = extractProgram(data)
 	}
 	if err != nil {
 		return nil, fmt.Errorf("read %s: %w", path, err)
@@ -161,14 +161,14 @@ func load(path string, format Format, sum string) (*payload, error) {
 }
 
 func readPayload(r io.Reader) ([]byte, error) {
-	data, err := io.ReadAll(io.LimitReader(r, maxPayload+1))
-	if len(data) > maxPayload {
-		return nil, fmt.Errorf("the file is larger than %d MiB", maxPayload>>20)
+	data, err := io.ReadAll(io.LimitReader(r, maxPayloadBytes+1))
+	if len(data) > maxPayloadBytes {
+		return nil, fmt.Errorf("the file is larger than %d MiB", maxPayloadBytes>>20)
 	}
 	return data, err
 }
 
-func programIn(archive []byte) ([]byte, error) {
+func extractProgram(archive []byte) ([]byte, error) {
 	plain, err := gzip.NewReader(bytes.NewReader(archive))
 	if err != nil {
 		return nil, err
@@ -187,8 +187,8 @@ func programIn(archive []byte) ([]byte, error) {
 
 func compress(data []byte) []byte {
 	var out bytes.Buffer
-	w, _ := gzip.NewWriterLevel(&out, gzip.BestSpeed) // the level is valid
-	_, _ = w.Write(data)                              // a buffer takes everything
+	w, _ := gzip.NewWriterLevel(&out, gzip.BestSpeed) // fails only for an invalid level
+	_, _ = w.Write(data)                              // writing to a bytes.Buffer cannot fail
 	w.Close()
 	return out.Bytes()
 }

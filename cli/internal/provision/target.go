@@ -16,17 +16,17 @@ import (
 	"github.com/isonomia-mesh/isonomia/model/state"
 )
 
-// Target is a machine, and the way to it.
+// Target is a machine to work on, and how to reach it over ssh.
 type Target struct {
-	Destination string   `json:"destination"`       // as ssh takes it
-	Options     []string `json:"options,omitempty"` // for ssh -o
-	Name        string   `json:"-"`                 // of its node, if given
+	Destination string   `json:"destination"`       // the destination argument of ssh, such as root@host
+	Options     []string `json:"options,omitempty"` // options for ssh -o
+	Name        string   `json:"-"`                 // the node's name, if the user gave one
 	Advertise   string   `json:"-"`
 }
 
 const nameHint = "a node's name may have only lower-case letters, digits and inner hyphens; give a name as NAME=USER@HOST"
 
-// ParseTargets reads arguments of the form [NAME=][USER@]HOST. The keys of advertise are their names or hosts.
+// ParseTargets parses arguments of the form [NAME=][USER@]HOST. advertise maps a target's name or host to the address that its node advertises.
 func ParseTargets(args, options []string, advertise map[string]string) ([]Target, error) {
 	var targets []Target
 	for _, arg := range args {
@@ -57,20 +57,20 @@ func ParseTargets(args, options []string, advertise map[string]string) ([]Target
 
 func (t Target) host() string { return t.Destination[strings.LastIndex(t.Destination, "@")+1:] }
 
-// notes are what the commands remember, beside the login.
-type notes struct {
-	Nodes map[string]Target `json:"nodes"` // by id
-	// Founder is the machine on which a cluster was begun from here, until its recovery key is safe. Without it, a
-	// repeated command could not tell that cluster from somebody else's.
+// knownMachines is the content of machines.json, in which the node commands remember machines. The file is stored next to the logins.
+type knownMachines struct {
+	Nodes map[string]Target `json:"nodes"` // by node ID
+	// Founder is the ID of the machine on which this computer began to create a cluster, until the recovery key is saved. It lets a repeated command
+	// tell that cluster from somebody else's.
 	Founder string `json:"founder,omitempty"`
-	// Closed has the ids of the clusters whose last node was uninstalled from here. No answer can be expected of them.
+	// Closed lists the IDs of clusters whose last node was uninstalled from this computer, and which are therefore not expected to answer.
 	Closed []string `json:"closed,omitempty"`
 }
 
-const notesFile = "machines.json"
+const knownMachinesFile = "machines.json"
 
-func readNotes(dir string) (n notes, err error) {
-	path := filepath.Join(dir, notesFile)
+func readKnownMachines(dir string) (n knownMachines, err error) {
+	path := filepath.Join(dir, knownMachinesFile)
 	text, err := textfile.ReadFile(path, textfile.MaxSetting)
 	if err == nil {
 		err = json.Unmarshal(text, &n)
@@ -84,10 +84,10 @@ func readNotes(dir string) (n notes, err error) {
 	return n, nil
 }
 
-func (n notes) write(dir string) error {
+func (n knownMachines) write(dir string) error {
 	text, err := json.MarshalIndent(n, "", "  ")
 	if err = cmp.Or(err, os.MkdirAll(dir, 0o700)); err != nil {
 		return err
 	}
-	return durable.WriteFile(filepath.Join(dir, notesFile), append(text, '\n'), 0o600)
+	return durable.WriteFile(filepath.Join(dir, knownMachinesFile), append(text, '\n'), 0o600)
 }

@@ -8,48 +8,48 @@ import (
 	"github.com/isonomia-mesh/isonomia/node/api"
 )
 
-// UninstallOptions are the arguments of Uninstall, with one target.
+// UninstallOptions are the arguments of Uninstall. Targets must have exactly one element.
 type UninstallOptions struct {
 	Options
 	DeleteData bool
-	Confirm    func(Removal) error     // called before any change, also in a dry run
-	Leave      func(node string) error // returns when the node has left the cluster
+	Confirm    func(Removal) error     // called before any change, even in a dry run
+	Leave      func(node string) error // takes the node out of the cluster, and returns once it has left
 }
 
-// Removal is what Uninstall is about to do.
+// Removal describes what Uninstall is about to do, so that the user can confirm it.
 type Removal struct {
 	Node, Dir string
-	Leaves    bool // its services move to other nodes first
-	Last      bool // the cluster ends with it
+	Leaves    bool // the node leaves the cluster, and its services move to other nodes first
+	Last      bool // this is the cluster's last node
 }
 
-// Uninstall takes a machine out of its cluster, stops all that Isonomia runs there, and removes the program.
+// Uninstall takes a machine out of its cluster, stops everything that Isonomia runs there, and removes the program.
 func Uninstall(ctx context.Context, o UninstallOptions) (Report, error) {
-	r := &run{Options: o.Options}
+	r := &commandRun{Options: o.Options}
 	return r.finish(ctx, r.uninstall(ctx, o))
 }
 
-func (r *run) uninstall(ctx context.Context, o UninstallOptions) (err error) {
-	if r.notes, err = readNotes(r.Dir); err != nil {
+func (r *commandRun) uninstall(ctx context.Context, o UninstallOptions) (err error) {
+	if r.known, err = readKnownMachines(r.Dir); err != nil {
 		return err
 	}
-	var c cluster
+	var c clusterInfo
 	if r.Client != nil {
 		var silence error
-		if c, silence = clusterOf(ctx, r.Client); api.CodeOf(silence) == api.CodeDenied {
+		if c, silence = fetchClusterInfo(ctx, r.Client); api.CodeOf(silence) == api.CodeDenied {
 			return silence
-		} else if silence != nil { // a machine whose agent is off for good needs none
+		} else if silence != nil { // not fatal: a machine whose agent is disabled can be uninstalled without its cluster
 			r.Progress(r.Targets[0].Destination, "your cluster does not answer: "+Explain(silence).Message)
 		}
 	}
-	r.report.Cluster, r.Targets = c.id, knownWays(r.Targets, c.members, r.notes.Nodes)
+	r.report.Cluster, r.Targets = c.id, resolveNodeNames(r.Targets, c.members, r.known.Nodes)
 	if err := r.inspect(ctx, true); err != nil {
 		return err
 	}
 	m := r.machines[0]
 	var removal Removal
 	if removal, m.err = planRemoval(m, c, o.DeleteData); m.err != nil {
-		return r.failure(unchanged)
+		return r.combinedError(unchangedOutcome)
 	}
 	onMachine := []Step{StepStop, StepUninstall}
 	if o.DeleteData {
@@ -64,34 +64,34 @@ func (r *run) uninstall(ctx context.Context, o UninstallOptions) (err error) {
 	if removal.Leaves {
 		err = o.Leave(removal.Node)
 	} else if removal.Last {
-		r.notes.Closed = append(r.notes.Closed, c.id)
-		err = r.remember()
+		r.known.Closed = append(r.known.Closed, c.id)
+		err = r.saveKnownMachines()
 	}
 	if err != nil {
 		return err
 	}
-	r.sayf(m, "%s", describe(onMachine))
+	r.sayf(m, "%s", describeSteps(onMachine))
 	_, m.err = m.call(Request{Op: OpUninstall, Steps: m.steps})
 	m.done = m.err == nil
-	return r.failure(incomplete)
+	return r.combinedError(incompleteOutcome)
 }
 
-// planRemoval refuses a machine on which a cluster may still depend. c is zero if none answers.
-func planRemoval(m *machine, c cluster, deleteData bool) (Removal, error) {
+// planRemoval decides how to uninstall a machine, and refuses if a cluster may still depend on it. c is zero if no cluster answers.
+func planRemoval(m *machine, c clusterInfo, deleteData bool) (Removal, error) {
 	f := m.facts
 	r := Removal{Node: f.Name, Dir: f.Dir}
-	others := slices.DeleteFunc(slices.Clone(c.members), func(n api.Member) bool { return n.ID == f.NodeID || gone(n) })
+	others := slices.DeleteFunc(slices.Clone(c.members), func(n api.Member) bool { return n.ID == f.NodeID || hasLeft(n) })
 	self := slices.IndexFunc(c.members, func(n api.Member) bool { return n.ID == f.NodeID })
 	switch {
 	case m.Name != "" && m.Name != f.Name:
 		return r, Failf("name the machine as USER@HOST", "this machine is node %s, not %s", f.Name, m.Name)
 	case !f.Maintains:
-		return r, tooOld(f)
+		return r, tooOldError(f)
 	case f.ByHand:
 		return r, Failf("stop that agent", "an Isonomia agent that systemd did not start is using the data directory %s", f.Dir)
 	case deleteData && f.KeepData != "":
 		return r, Failf("fix the cause, or leave out --delete-data", "%s is not deleted: %s", f.Dir, f.KeepData)
-	case f.Cluster == "" || f.Left || self >= 0 && gone(c.members[self]):
+	case f.Cluster == "" || f.Left || self >= 0 && hasLeft(c.members[self]):
 	case self < 0 && (f.Runs || f.Enabled):
 		return r, Failf("log in to that cluster; or, to uninstall without leaving the cluster properly, run systemctl disable --now isonomia on the machine, and repeat this command",
 			"this machine is node %s of a cluster (%.8s) that you cannot reach from here", f.Name, f.Cluster)
@@ -100,7 +100,7 @@ func planRemoval(m *machine, c cluster, deleteData bool) (Removal, error) {
 		r.Last = true
 	case !slices.ContainsFunc(others, func(n api.Member) bool { return n.Role != state.RoleWorker }):
 		return r, Failf("uninstall the worker nodes first", "%s is the last manager, and the worker %s depends on it", f.Name, others[0].Name)
-	case !alive(c.members[self]):
+	case !isAlive(c.members[self]):
 		return r, Failf("start the node's agent; or abandon the data that only this node has: isonomia remove "+f.Name, "node %s is %s, so it cannot hand over its data to other nodes", f.Name, c.members[self].Status)
 	default:
 		r.Leaves = true

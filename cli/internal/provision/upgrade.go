@@ -16,24 +16,24 @@ import (
 // UpgradeOptions are the arguments of Upgrade.
 type UpgradeOptions struct {
 	Options
-	SSHOptions     []string // replace the remembered ones
+	SSHOptions     []string // ssh options that replace the remembered ones
 	AllowDowngrade bool
-	Timeout        time.Duration // for the cluster to be well, before and after each node
+	Timeout        time.Duration // how long to wait for a healthy cluster, before and after each node
 }
 
 const (
-	steadyFor = 2 * time.Second // how long a node must be well before the next one's turn
-	askWithin = 5 * time.Second // the manager that is asked may be the one that has restarted
+	nodeStableTime      = 2 * time.Second // how long an upgraded node must stay healthy before the next is upgraded
+	clusterQueryTimeout = 5 * time.Second // short, because the queried manager may be the one that is restarting
 )
 
-type upgrading struct {
-	run
+type upgradeRun struct {
+	commandRun
 	opts UpgradeOptions
 }
 
-// Upgrade gives the targets, or all members, the source's program, one after the other. It stops at the first problem.
+// Upgrade installs the source's program on the targets, or on all members, one node at a time. It stops at the first problem.
 func Upgrade(ctx context.Context, o UpgradeOptions) (Report, error) {
-	u := &upgrading{run: run{Options: o.Options}, opts: o}
+	u := &upgradeRun{commandRun: commandRun{Options: o.Options}, opts: o}
 	err := u.plan(ctx)
 	if err == nil {
 		err = u.apply(ctx)
@@ -41,8 +41,8 @@ func Upgrade(ctx context.Context, o UpgradeOptions) (Report, error) {
 	return u.finish(ctx, err)
 }
 
-func (u *upgrading) plan(ctx context.Context) (err error) {
-	if u.notes, err = readNotes(u.Dir); err != nil {
+func (u *upgradeRun) plan(ctx context.Context) (err error) {
+	if u.known, err = readKnownMachines(u.Dir); err != nil {
 		return err
 	}
 	entrance, err := u.Client.Entrance(ctx)
@@ -54,22 +54,22 @@ func (u *upgrading) plan(ctx context.Context) (err error) {
 	if err != nil {
 		return err
 	}
-	if u.Targets, err = upgradeTargets(u.Targets, u.opts.SSHOptions, all.Members, u.notes.Nodes); err != nil {
+	if u.Targets, err = upgradeTargets(u.Targets, u.opts.SSHOptions, all.Members, u.known.Nodes); err != nil {
 		return err
 	}
 	if err := u.inspect(ctx, false); err != nil {
 		return err
 	}
 	for _, m := range u.machines {
-		m.steps, m.err = upgradeSteps(m, cluster{entrance.Cluster, all.Members}, u.opts.AllowDowngrade)
+		m.steps, m.err = upgradeSteps(m, clusterInfo{entrance.Cluster, all.Members}, u.opts.AllowDowngrade)
 	}
-	if err := u.failure(unchanged); err != nil || u.DryRun {
+	if err := u.combinedError(unchangedOutcome); err != nil || u.DryRun {
 		return err
 	}
-	return u.remember()
+	return u.saveKnownMachines()
 }
 
-func (u *upgrading) apply(ctx context.Context) error {
+func (u *upgradeRun) apply(ctx context.Context) error {
 	var pending, finished []*machine
 	for _, m := range u.machines {
 		switch {
@@ -77,27 +77,27 @@ func (u *upgrading) apply(ctx context.Context) error {
 			m.done, finished = true, append(finished, m)
 			u.sayf(m, "%s runs %s already", m.facts.Name, m.facts.Running.Version)
 		case u.DryRun:
-			u.sayf(m, "planned: %s", change(m))
+			u.sayf(m, "planned: %s", describeUpgrade(m))
 		default:
 			pending = append(pending, m)
 		}
 	}
 	for len(pending) > 0 {
 		m := pending[0]
-		before, err := u.await(ctx, 0, func(v view) error {
-			m = v.next(pending)
-			for _, earlier := range finished { // also of an earlier run, which may have stopped for it
-				if err := v.well(earlier.facts, v); err != nil {
+		before, err := u.awaitStable(ctx, 0, func(v clusterView) error {
+			m = v.nextToUpgrade(pending)
+			for _, earlier := range finished { // includes nodes upgraded by an earlier run, which may have stopped because of one of them
+				if err := v.checkUpgraded(earlier.facts, v); err != nil {
 					return err
 				}
 			}
-			return v.mayRestart(m.facts.NodeID)
+			return v.checkRestartKeepsQuorum(m.facts.NodeID)
 		})
 		if err == nil {
 			err = u.upgrade(ctx, m, before)
 		}
 		if m.err = err; err != nil {
-			return u.failure(fmt.Sprintf("the upgrade has stopped, with %d of %s done", len(finished), words.Count(len(u.machines), "node")))
+			return u.combinedError(fmt.Sprintf("the upgrade has stopped, with %d of %s done", len(finished), words.Count(len(u.machines), "node")))
 		}
 		m.done, finished = true, append(finished, m)
 		pending = slices.DeleteFunc(pending, func(m *machine) bool { return m.done })
@@ -105,29 +105,29 @@ func (u *upgrading) apply(ctx context.Context) error {
 	return nil
 }
 
-func change(m *machine) string {
+func describeUpgrade(m *machine) string {
 	f := m.facts
-	return fmt.Sprintf("%s from %s to %s: %s", f.Name, cmp.Or(f.Running, f.Installed).Version, f.Offered.Version, describe(m.steps))
+	return fmt.Sprintf("%s from %s to %s: %s", f.Name, cmp.Or(f.Running, f.Installed).Version, f.Offered.Version, describeSteps(m.steps))
 }
 
-func (u *upgrading) upgrade(ctx context.Context, m *machine, before view) error {
-	u.sayf(m, "%s", change(m))
+func (u *upgradeRun) upgrade(ctx context.Context, m *machine, before clusterView) error {
+	u.sayf(m, "%s", describeUpgrade(m))
 	if _, err := m.call(Request{Op: OpUpgrade, Steps: m.steps}); err != nil {
 		return err
 	}
-	if _, err := u.await(ctx, steadyFor, func(v view) error { return v.well(m.facts, before) }); err != nil {
+	if _, err := u.awaitStable(ctx, nodeStableTime, func(v clusterView) error { return v.checkUpgraded(m.facts, before) }); err != nil {
 		return Failf("see isonomia status --all; run the same command again to continue with the other nodes", "node %s runs the new version, but %s", m.facts.Name, Explain(err).Message)
 	}
 	u.sayf(m, "%s is well", m.facts.Name)
 	return nil
 }
 
-// await returns once the cluster has had a leader, and good has accepted it, for a time without a break.
-func (u *upgrading) await(ctx context.Context, steady time.Duration, good func(view) error) (v view, err error) {
+// awaitStable polls the cluster until it has had a leader, and good has returned nil, continuously for the time steady.
+func (u *upgradeRun) awaitStable(ctx context.Context, steady time.Duration, good func(clusterView) error) (v clusterView, err error) {
 	var since time.Time
 	last := errors.New("the cluster answers too slowly")
-	if wait.Retry(ctx, u.opts.Timeout+steady, pollEvery, func() bool {
-		if v, err = u.look(ctx); err == nil {
+	if wait.Retry(ctx, u.opts.Timeout+steady, pollInterval, func() bool {
+		if v, err = u.fetchClusterView(ctx); err == nil {
 			err = good(v)
 		}
 		if err != nil {
@@ -142,16 +142,16 @@ func (u *upgrading) await(ctx context.Context, steady time.Duration, good func(v
 	return v, last
 }
 
-func (u *upgrading) look(ctx context.Context) (view, error) {
-	ctx, cancel := context.WithTimeout(ctx, askWithin)
+func (u *upgradeRun) fetchClusterView(ctx context.Context) (clusterView, error) {
+	ctx, cancel := context.WithTimeout(ctx, clusterQueryTimeout)
 	defer cancel()
 	overview, err := u.Client.Overview(ctx, true)
-	if err != nil && Explain(err).Code == api.CodeNotFound { // 85000fe lists no problems
+	if err != nil && Explain(err).Code == api.CodeNotFound { // release 85000fe has no overview, and so reports no problems
 		_, err = u.Client.Status(ctx, "", true)
 	}
 	if err != nil {
-		return view{}, err
+		return clusterView{}, err
 	}
 	all, err := u.Client.Members(ctx)
-	return view{all.Members, overview.Problems}, err
+	return clusterView{all.Members, overview.Problems}, err
 }

@@ -1,5 +1,5 @@
-// Package remotelogin reads the login of a remote from the environment and from files, for every command that is given
-// a remote's URL. No secret is ever an argument.
+// Package remotelogin reads the credentials of a backup remote (S3 or SFTP) from the environment and from files, for the commands that take a
+// remote's URL. Secrets are never passed as command-line arguments.
 package remotelogin
 
 import (
@@ -18,23 +18,23 @@ import (
 	"github.com/isonomia-mesh/isonomia/internal/text/textfile"
 )
 
-// Help is a paragraph for the help of a command that has Flags.
+// Help is a paragraph about URLs and credentials, for the --help text of a command that registers Flags.
 const Help = `The URL s3://BUCKET/PREFIX?endpoint=https://HOST needs AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY in the
 environment. sftp://USER@HOST/PATH needs --ssh-key-file or --password-file. file:///PATH needs no login.`
 
 const (
-	maxFile   = 64 << 10 // of each part of a login, which is kept in State
-	maxBundle = 4 << 20  // of a file of certificates
+	maxCredentialBytes = 64 << 10 // the size limit for each credential, because credentials are stored in the cluster's State
+	maxCABundleBytes   = 4 << 20  // the size limit for a file of CA certificates
 )
 
-// Flags are the flags that say where a login is.
+// Flags are the command-line flags that say where a remote's credentials are.
 type Flags struct {
 	caFile                   string
 	sshKeyFile, passwordFile string
 	hostKeys                 []string
 }
 
-// Register adds the flags to a command's.
+// Register adds the credential flags to a command's flag set.
 func (f *Flags) Register(flags *pflag.FlagSet) {
 	flags.StringVar(&f.caFile, "ca-file", "", "S3: `file` with the certificate of the server's private CA (default $AWS_CA_BUNDLE)")
 	flags.StringVar(&f.sshKeyFile, "ssh-key-file", "", "SFTP: `file` with a private key that has no passphrase")
@@ -42,8 +42,8 @@ func (f *Flags) Register(flags *pflag.FlagSet) {
 	flags.StringArrayVar(&f.hostKeys, "host-key", nil, "SFTP: the server's `fingerprint`, SHA256:... (default: from known_hosts, else the key that the server presents)")
 }
 
-// Read returns the URL, completed from the environment, and its login. It tells notices of a host key that it has
-// taken on trust.
+// Read parses a remote's URL, completes it from the environment, and reads its credentials. If it trusts an unknown SSH host key, it says so on
+// notices.
 func (f *Flags) Read(ctx context.Context, text string, getenv func(string) string, notices io.Writer) (u remote.URL, login remote.Login, err error) {
 	if u, err = remote.ParseURL(text); err != nil {
 		return u, login, err
@@ -60,13 +60,13 @@ func (f *Flags) Read(ctx context.Context, text string, getenv func(string) strin
 	case u.Scheme == remote.SFTP:
 		u.User = cmp.Or(u.User, getenv("USER"))
 		if login, err = f.readSFTP(u, getenv); err == nil {
-			err = f.pin(ctx, &login, u, cmp.Or(getenv("HOME"), getenv("USERPROFILE")), notices)
+			err = f.pinHostKeys(ctx, &login, u, cmp.Or(getenv("HOME"), getenv("USERPROFILE")), notices)
 		}
 	}
 	return u, login, err
 }
 
-// completeS3 puts into the URL what the environment says, because the cluster has another environment.
+// completeS3 copies the AWS endpoint and region from the environment into the URL, because the cluster's nodes do not have this environment.
 func completeS3(u remote.URL, getenv func(string) string) (_ remote.URL, err error) {
 	for _, name := range []string{"AWS_ENDPOINT_URL_S3", "AWS_ENDPOINT_URL"} {
 		if value := strings.TrimSpace(getenv(name)); value != "" && u.Endpoint == "" {
@@ -95,10 +95,9 @@ func (f *Flags) readS3(getenv func(string) string) (login remote.Login, err erro
 	return login, err
 }
 
-// readCA returns the certificates of a file. Of a whole bundle, which is too large to keep, it returns those that the
-// system does not trust anyway.
+// readCA returns the PEM certificates in a file. If the file is too large to store, it keeps only those that the system does not already trust.
 func readCA(file string) (string, error) {
-	text, err := textfile.ReadFile(file, maxBundle)
+	text, err := textfile.ReadFile(file, maxCABundleBytes)
 	if err != nil {
 		return "", fmt.Errorf("the CA file: %w", err)
 	}
@@ -106,13 +105,13 @@ func readCA(file string) (string, error) {
 	found := false
 	for block, rest := pem.Decode(text); block != nil; block, rest = pem.Decode(rest) {
 		if certificate, err := x509.ParseCertificate(block.Bytes); err == nil {
-			if found = true; len(text) <= maxFile || !systemTrusts(certificate) {
+			if found = true; len(text) <= maxCredentialBytes || !systemTrusts(certificate) {
 				kept = append(kept, pem.EncodeToMemory(block)...)
 			}
 		}
 	}
-	if !found || len(kept) > maxFile {
-		return "", fmt.Errorf("the CA file %s must contain certificates in PEM form, and be at most %d KiB", file, maxFile>>10)
+	if !found || len(kept) > maxCredentialBytes {
+		return "", fmt.Errorf("the CA file %s must contain certificates in PEM form, and be at most %d KiB", file, maxCredentialBytes>>10)
 	}
 	return string(kept), nil
 }

@@ -15,6 +15,7 @@ import (
 
 	"github.com/isonomia-mesh/isonomia/internal/backup/remote"
 	"github.com/isonomia-mesh/isonomia/internal/backup/remote/remotetest"
+	"github.com/isonomia-mesh/isonomia/internal/testkit"
 )
 
 type env map[string]string
@@ -29,9 +30,7 @@ func read(t *testing.T, e env, url string, args ...string) result {
 	var f Flags
 	flags := pflag.NewFlagSet("", pflag.ContinueOnError)
 	f.Register(flags)
-	if err := flags.Parse(args); err != nil {
-		t.Fatal(err)
-	}
+	testkit.Check(t, flags.Parse(args))
 	var notices strings.Builder
 	u, login, err := f.Read(t.Context(), url, func(name string) string { return e[name] }, &notices)
 	return result{login, u.String(), notices.String(), err}

@@ -20,7 +20,7 @@ import (
 	"github.com/isonomia-mesh/isonomia/internal/text/textfile"
 )
 
-// readSFTP takes no key from ~/.ssh unasked: the cluster would keep a person's own key.
+// readSFTP reads an SFTP password or key. It never takes a key from ~/.ssh by default, because the cluster would then store the user's personal key.
 func (f *Flags) readSFTP(u remote.URL, getenv func(string) string) (login remote.Login, err error) {
 	if u.User == "" {
 		return login, errors.New("an SFTP remote needs a user: sftp://USER@HOST/PATH")
@@ -36,16 +36,16 @@ func (f *Flags) readSFTP(u remote.URL, getenv func(string) string) (login remote
 		}
 	}
 	if f.sshKeyFile != "" {
-		login.PrivateKey, err = readKey(f.sshKeyFile)
+		login.PrivateKey, err = readPrivateKey(f.sshKeyFile)
 	} else if login.Password == "" {
 		err = errors.New("an SFTP remote needs a login: give --ssh-key-file FILE or --password-file FILE")
 	}
 	return login, err
 }
 
-// readSecret does not repeat the name of a file that cannot be opened: it may be the secret itself.
+// readSecret reads a file with a secret. Its errors omit the file's name, because the user may have passed the secret itself as the name.
 func readSecret(flag, file string) (string, error) {
-	text, err := textfile.ReadFile(file, maxFile)
+	text, err := textfile.ReadFile(file, maxCredentialBytes)
 	if failed, ok := errors.AsType[*fs.PathError](err); ok {
 		err = failed.Err
 	}
@@ -55,7 +55,7 @@ func readSecret(flag, file string) (string, error) {
 	return string(text), nil
 }
 
-func readKey(file string) (string, error) {
+func readPrivateKey(file string) (string, error) {
 	text, err := readSecret("--ssh-key-file", file)
 	if err != nil {
 		return "", err
@@ -69,8 +69,8 @@ func readKey(file string) (string, error) {
 	return text, nil
 }
 
-// pin sets the fingerprints that the server may have from now on.
-func (f *Flags) pin(ctx context.Context, login *remote.Login, u remote.URL, home string, notices io.Writer) (err error) {
+// pinHostKeys sets the SSH host key fingerprints to accept from now on: the trusted ones, or else the one that the server presents.
+func (f *Flags) pinHostKeys(ctx context.Context, login *remote.Login, u remote.URL, home string, notices io.Writer) (err error) {
 	if login.HostKeys, err = f.trustedKeys(u, home); err != nil || len(login.HostKeys) > 0 {
 		return err
 	}
@@ -100,7 +100,7 @@ func (f *Flags) trustedKeys(u remote.URL, home string) (pins []string, _ error) 
 		files = append(files, filepath.Join(home, ".ssh", "known_hosts"))
 	}
 	for _, file := range files {
-		known, err := knownKeys(file, u.SSHAddress())
+		known, err := knownHostFingerprints(file, u.SSHAddress())
 		if err != nil && !errors.Is(err, fs.ErrNotExist) {
 			return nil, fmt.Errorf("%w; repair the known_hosts file, or give the server's fingerprint with --host-key", err)
 		}
@@ -109,7 +109,7 @@ func (f *Flags) trustedKeys(u remote.URL, home string) (pins []string, _ error) 
 	return pins, nil
 }
 
-// parseHostKey takes a fingerprint, or a line of ssh-keygen -l, of ssh-keyscan or of a .pub file.
+// parseHostKey returns the fingerprint in text, which is a bare fingerprint, or a line from ssh-keygen -l, ssh-keyscan or a .pub file.
 func parseHostKey(text string) (string, error) {
 	for word := range strings.FieldsSeq(text) {
 		word = strings.TrimRight(word, "=.")
@@ -125,13 +125,13 @@ func parseHostKey(text string) (string, error) {
 	return "", errors.New("--host-key must be a fingerprint, SHA256:...; to print the fingerprint, run this on the server: ssh-keygen -lf /etc/ssh/ssh_host_ed25519_key.pub")
 }
 
-// knownKeys returns the fingerprints that a known_hosts file has for an address.
-func knownKeys(file, address string) (pins []string, _ error) {
+// knownHostFingerprints returns the fingerprints that a known_hosts file has for an address.
+func knownHostFingerprints(file, address string) (pins []string, _ error) {
 	check, err := knownhosts.New(file)
 	if err != nil {
 		return nil, err
 	}
-	// The library names a host's keys only when it refuses another.
+	// The knownhosts package lists a host's keys only when it rejects a key, so offer it a dummy key.
 	other, err := ssh.NewPublicKey(make(ed25519.PublicKey, ed25519.PublicKeySize))
 	if err != nil {
 		return nil, err
@@ -141,7 +141,7 @@ func knownKeys(file, address string) (pins []string, _ error) {
 		return nil, nil
 	}
 	for _, known := range refusal.Want {
-		if err = check(address, &net.TCPAddr{}, known.Key); err == nil { // not revoked
+		if err = check(address, &net.TCPAddr{}, known.Key); err == nil { // skips revoked keys
 			pins = append(pins, ssh.FingerprintSHA256(known.Key))
 		}
 	}

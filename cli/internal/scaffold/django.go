@@ -6,16 +6,16 @@ import (
 	"strings"
 )
 
-const settingsModule = "isonomia_settings"
+const djangoSettingsModule = "isonomia_settings"
 
-// SettingsFile lies beside the model of a Django project.
-const SettingsFile = settingsModule + ".py"
+// SettingsFile is the Django settings module that is generated next to a Django project's model.
+const SettingsFile = djangoSettingsModule + ".py"
 
 //go:embed django_settings.py
 var djangoSettings string
 
-// Settings returns the text of SettingsFile, or nil if the project needs none. Django's own settings read nothing from the
-// environment, so they would refuse every visitor and ignore the database.
+// Settings returns the text of SettingsFile, or nil if the project needs none. Django's default settings ignore the environment, so without this file
+// Django would reject every request and ignore the database.
 func (g Guess) Settings() []byte {
 	if g.settings == "" {
 		return nil
@@ -23,32 +23,32 @@ func (g Guess) Settings() []byte {
 	return []byte(strings.Replace(djangoSettings, "PROJECT_SETTINGS", g.settings, 1))
 }
 
-// django completes the guess for a Django project. It returns more names for pip, and the last commands of the build.
-func (p project) django(g *Guess, wsgi string) (install, finish []string) {
+// configureDjango completes the guess for a Django project. It returns extra packages for pip, and the final commands of the build.
+func (p project) configureDjango(g *Guess, wsgi string) (install, finish []string) {
 	g.Found = "a Django project (" + wsgi + ")"
-	g.settings = capture(`setdefault\(\s*["']DJANGO_SETTINGS_MODULE["'],\s*["']([\w.]+)["']`, p.read(wsgi))
+	g.settings = firstSubmatch(`setdefault\(\s*["']DJANGO_SETTINGS_MODULE["'],\s*["']([\w.]+)["']`, p.read(wsgi))
 	if g.settings == "" {
-		g.note(wsgi + " names no default settings module. Your Django settings must list the application's hosts in ALLOWED_HOSTS.")
+		g.addNote(wsgi + " names no default settings module. Your Django settings must list the application's hosts in ALLOWED_HOSTS.")
 		return nil, nil
 	}
-	g.health, g.leaveOut = djangoHealth(p.read(path.Join(path.Dir(wsgi), "urls.py"))), append(g.leaveOut, "/db.sqlite3")
-	g.note(SettingsFile + " extends your Django settings. It turns DEBUG off, so there is no welcome page. It takes the hosts and the database from the model, and sets up static files.")
+	g.health, g.leaveOut = djangoHealthPath(p.read(path.Join(path.Dir(wsgi), "urls.py"))), append(g.leaveOut, "/db.sqlite3")
+	g.addNote(SettingsFile + " extends your Django settings. It turns DEBUG off, so there is no welcome page. It takes the hosts and the database from the model, and sets up static files.")
 	file := strings.ReplaceAll(g.settings, ".", "/")
 	var settings string
 	for _, name := range p.find(file+".py", file+"/*.py", path.Dir(file)+"/base.py") {
 		settings += p.read(name)
 	}
 	if strings.Contains(settings, "django-insecure-") {
-		g.note("SECRET_KEY is still the key for development. Add SECRET_KEY = secret.django-key to env in the model, and set that secret: see isonomia secret --help")
+		g.addNote("SECRET_KEY is still the key for development. Add SECRET_KEY = secret.django-key to env in the model, and set that secret: see isonomia secret --help")
 	}
 	if !p.opts.Database && strings.Contains(settings, "backends.sqlite3") {
-		g.note("Django cannot keep SQLite in the read-only package. Delete " + ModelFile + ", and repeat this command with --database postgresql.")
+		g.addNote("Django cannot keep SQLite in the read-only package. Delete " + ModelFile + ", and repeat this command with --database postgresql.")
 	}
 	if strings.Contains(settings, "MEDIA_ROOT") {
-		g.note("Django cannot keep uploads in the read-only package. Put MEDIA_ROOT into a volume: see docs/models/IMAGES.md.")
+		g.addNote("Django cannot keep uploads in the read-only package. Put MEDIA_ROOT into a volume: see docs/models/IMAGES.md.")
 	}
 	if strings.Contains(settings, "ManifestStaticFilesStorage") {
-		finish = []string{"$out/.venv/bin/python3 $out/manage.py collectstatic --noinput --settings " + settingsModule}
+		finish = []string{"$out/.venv/bin/python3 $out/manage.py collectstatic --noinput --settings " + djangoSettingsModule}
 	}
 	install = []string{"whitenoise"}
 	if p.opts.Database && !strings.Contains(p.read("requirements.txt")+p.read("pyproject.toml"), "psycopg") {
@@ -57,10 +57,10 @@ func (p project) django(g *Guess, wsgi string) (install, finish []string) {
 	return install, finish
 }
 
-// djangoHealth returns a path that the project's root URLs answer, or "".
-func djangoHealth(urls string) string {
-	const entry = `(?m)^ {4}path\(["']` // deeper ones may be inside an include
-	own, front, admin := capture(entry+`(`+healthRoute+`)["']`, urls), capture(entry+`["'],\s*(\w+)`, urls), capture(entry+`([\w/-]+/)["'],\s*admin\.site\.urls`, urls)
+// djangoHealthPath returns a path from the project's root urls.py that suits a health check, or "".
+func djangoHealthPath(urls string) string {
+	const entry = `(?m)^ {4}path\(["']` // only top-level entries, since nested ones may be inside an include
+	own, front, admin := firstSubmatch(entry+`(`+healthRoutePattern+`)["']`, urls), firstSubmatch(entry+`["'],\s*(\w+)`, urls), firstSubmatch(entry+`([\w/-]+/)["'],\s*admin\.site\.urls`, urls)
 	switch {
 	case own != "":
 		return "/" + own

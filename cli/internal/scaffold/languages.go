@@ -11,9 +11,9 @@ import (
 	"github.com/isonomia-mesh/isonomia/model/ospackage"
 )
 
-const copySource = "cp -a . $out"
+const copySourceCommand = "cp -a . $out"
 
-func (p project) golang() *Guess {
+func (p project) detectGo() *Guess {
 	if !p.has("go.mod") {
 		return nil
 	}
@@ -25,21 +25,21 @@ func (p project) golang() *Guess {
 	if i < 0 {
 		return nil
 	}
-	build := "go build -o $out/bin/" + p.name + " " + shellword.Quote(relative(path.Dir(sources[i])))
+	build := "go build -o $out/bin/" + p.name + " " + shellword.Quote(withDotSlash(path.Dir(sources[i])))
 	if len(p.processes) > 0 {
 		build = "go build -o $out/bin/ ./..."
 	}
 	return &Guess{Kind: Go, Found: "a Go program (" + sources[i] + ")", build: p.withAssets(build), bin: "bin", command: "bin/" + p.name,
-		network: strings.Contains(p.read("go.mod"), "require") && !p.has("vendor"), fixedPort: fixedPort(p.read(sources[i])),
-		health: healthPath(p.read(sources[i])), Packages: []string{ospackage.Of("go")}}
+		network: strings.Contains(p.read("go.mod"), "require") && !p.has("vendor"), fixedPort: detectFixedPort(p.read(sources[i])),
+		health: detectHealthPath(p.read(sources[i])), Packages: []string{ospackage.Of("go")}}
 }
 
-func (p project) rust() *Guess {
+func (p project) detectRust() *Guess {
 	manifest := p.read("Cargo.toml")
-	const name = `.*\n(?:[^\[\n].*\n|\n)*?\s*name\s*=\s*["']([\w-]+)` // in the same table
-	program := capture(`(?m)^\[\[bin\]\]`+name, manifest)
+	const name = `.*\n(?:[^\[\n].*\n|\n)*?\s*name\s*=\s*["']([\w-]+)` // matches a name key in the same TOML table
+	program := firstSubmatch(`(?m)^\[\[bin\]\]`+name, manifest)
 	if program == "" && p.has("src/main.rs") {
-		program = capture(`(?m)^\[package\]`+name, manifest)
+		program = firstSubmatch(`(?m)^\[package\]`+name, manifest)
 	}
 	if program == "" {
 		return nil
@@ -49,12 +49,12 @@ func (p project) rust() *Guess {
 		build += " --locked"
 	}
 	return &Guess{Kind: Rust, Found: "a Rust program (Cargo.toml)", build: p.withAssets(build), network: true, bin: "bin", command: "bin/" + program,
-		fixedPort: fixedPort(p.read("src/main.rs")), leaveOut: []string{"/target/"},
-		health: healthPath(p.read("src/main.rs")), Packages: []string{ospackage.Of("cargo")},
+		fixedPort: detectFixedPort(p.read("src/main.rs")), leaveOut: []string{"/target/"},
+		health: detectHealthPath(p.read("src/main.rs")), Packages: []string{ospackage.Of("cargo")},
 		Notes: []string{"The node that builds the project needs cargo in /usr/bin or /usr/local/bin."}}
 }
 
-// withAssets adds to a compiler's command the copying of what programs usually read while they run.
+// withAssets returns the build commands: compile, and a copy of the directories that programs usually read at run time, such as templates.
 func (p project) withAssets(compile string) []string {
 	dirs := slices.DeleteFunc([]string{"assets", "migrations", "public", "static", "templates", "views"}, func(dir string) bool { return !p.has(dir) })
 	if len(dirs) == 0 {
@@ -63,14 +63,14 @@ func (p project) withAssets(compile string) []string {
 	return []string{compile, "cp -a " + strings.Join(dirs, " ") + " $out"}
 }
 
-func (p project) python() *Guess {
+func (p project) detectPython() *Guess {
 	var install []string
 	if p.has("requirements.txt") {
 		install = []string{"-r", "requirements.txt"}
-	} else if p.has("setup.py") || capture(`(?m)^\[(project|tool\.poetry)\]`, p.read("pyproject.toml")) != "" {
+	} else if p.has("setup.py") || firstSubmatch(`(?m)^\[(project|tool\.poetry)\]`, p.read("pyproject.toml")) != "" {
 		install = []string{"."}
 	}
-	app := p.pythonApp()
+	app := p.findPythonApp()
 	if app.file == "" && install == nil {
 		return nil
 	}
@@ -82,30 +82,30 @@ func (p project) python() *Guess {
 		install = append(install, app.server)
 	}
 	g := &Guess{Kind: Python, Found: "a Python program (" + cmp.Or(app.file, "its requirements") + ")", requires: "python3", command: app.command,
-		leaveOut: []string{"__pycache__/", "/.venv", "/venv/"}, health: healthPath(p.read(app.file)), migrate: p.pythonMigration(app), Packages: []string{ospackage.Of("python3")}}
-	if app.framework == "fastapi" && strings.Contains(p.read(app.file), "FastAPI()") { // arguments can move that page
+		leaveOut: []string{"__pycache__/", "/.venv", "/venv/"}, health: detectHealthPath(p.read(app.file)), migrate: p.pythonMigration(app), Packages: []string{ospackage.Of("python3")}}
+	if app.framework == "fastapi" && strings.Contains(p.read(app.file), "FastAPI()") { // only without arguments, which could move the OpenAPI page
 		g.health = cmp.Or(g.health, "/openapi.json")
 	}
 	g.wsgi = app.server == "gunicorn"
 	var finish []string
 	if app.framework == "django" {
 		var more []string
-		more, finish = p.django(g, app.file)
+		more, finish = p.configureDjango(g, app.file)
 		install = append(install, more...)
 	}
 	if unpinned {
-		g.note("There is no requirements.txt, so each build installs the newest " + app.framework + ". To choose versions or add packages, edit the pip install command in the model.")
+		g.addNote("There is no requirements.txt, so each build installs the newest " + app.framework + ". To choose versions or add packages, edit the pip install command in the model.")
 	}
 	if app.server == "" {
-		g.fixedPort = fixedPort(p.read(app.file))
+		g.fixedPort = detectFixedPort(p.read(app.file))
 	}
 	if install != nil {
-		g.build = append([]string{copySource, "python3 -m venv $out/.venv", "$out/.venv/bin/pip install " + strings.Join(install, " ")}, finish...)
+		g.build = append([]string{copySourceCommand, "python3 -m venv $out/.venv", "$out/.venv/bin/pip install " + strings.Join(install, " ")}, finish...)
 		g.network, g.bin, g.Packages = true, ".venv/bin", []string{ospackage.Venv}
 		if g.command != "" {
 			g.command = g.bin + "/" + g.command
 		}
-		g.note("All nodes need the same version of Python.")
+		g.addNote("All nodes need the same version of Python.")
 	}
 	return g
 }
@@ -123,10 +123,10 @@ func (p project) pythonMigration(app pythonApp) string {
 	return ""
 }
 
-// pythonApp is how a Python program starts. framework and server are names for pip.
+// pythonApp describes how to start a Python program. framework and server are pip package names.
 type pythonApp struct{ file, framework, server, command string }
 
-func (p project) pythonApp() pythonApp {
+func (p project) findPythonApp() pythonApp {
 	const gunicorn, uvicorn = "gunicorn --bind $LISTEN ", "uvicorn --host $HOST --port $PORT "
 	module := strings.NewReplacer("/__init__.py", "", ".py", "", "/", ".").Replace
 	if wsgi := p.find("*/wsgi.py"); len(wsgi) > 0 && p.has("manage.py") {
@@ -135,10 +135,10 @@ func (p project) pythonApp() pythonApp {
 	scripts := p.find("app.py", "main.py", "server.py")
 	for _, file := range slices.Concat(scripts, p.find("*.py", "*/main.py", "*/app.py", "*/__init__.py")) {
 		text := p.read(file)
-		if app := capture(`(?m)^(\w+)(?:: \w+)? *= *(?:fastapi\.)?FastAPI\(`, text); app != "" {
+		if app := firstSubmatch(`(?m)^(\w+)(?:: \w+)? *= *(?:fastapi\.)?FastAPI\(`, text); app != "" {
 			return pythonApp{file, "fastapi", "uvicorn", uvicorn + shellword.Quote(module(file)+":"+app)}
 		}
-		app := capture(`(?m)^(\w+)(?:: \w+)? *= *(?:flask\.)?Flask\(`, text)
+		app := firstSubmatch(`(?m)^(\w+)(?:: \w+)? *= *(?:flask\.)?Flask\(`, text)
 		if app == "" && strings.Contains(text, "Flask(") && strings.Contains(text, "\ndef create_app(") {
 			app = "create_app()"
 		}
@@ -152,7 +152,7 @@ func (p project) pythonApp() pythonApp {
 	return pythonApp{file: scripts[0], command: "python3 " + scripts[0]}
 }
 
-func (p project) node() *Guess {
+func (p project) detectNodeJS() *Guess {
 	var manifest struct {
 		Main                          string
 		Scripts                       struct{ Start, Build, Migrate string }
@@ -163,22 +163,22 @@ func (p project) node() *Guess {
 	}
 	g := &Guess{Kind: Node, Found: "a Node.js program", requires: "node", command: manifest.Scripts.Start, leaveOut: []string{"node_modules/"}}
 	mains := p.find("server.js")
-	if !p.has("index.html") { // beside which they are for the browser
+	if !p.has("index.html") { // next to an index.html, these files would be browser scripts
 		mains = p.find("server.js", path.Clean(manifest.Main), "app.js", "index.js")
 	}
 	if g.command == "" && len(mains) > 0 {
 		g.command = "node " + shellword.Quote(mains[0])
 	}
-	source := p.read(path.Clean(capture(`\bnode (\S+)`, g.command)))
-	g.fixedPort, g.Packages = fixedPort(g.command+"\n"+source), []string{ospackage.Of("node")}
-	if strings.Contains(source, "require('../app')") { // as Express's generator has it
+	source := p.read(path.Clean(firstSubmatch(`\bnode (\S+)`, g.command)))
+	g.fixedPort, g.Packages = detectFixedPort(g.command+"\n"+source), []string{ospackage.Of("node")}
+	if strings.Contains(source, "require('../app')") { // Express's project generator puts the routes into app.js
 		source = p.read("app.js")
 	}
-	if g.health = healthPath(source); len(p.find("app/page.*", "src/app/page.*", "pages/index.*", "src/pages/index.*")) > 0 {
+	if g.health = detectHealthPath(source); len(p.find("app/page.*", "src/app/page.*", "pages/index.*", "src/pages/index.*")) > 0 {
 		g.health = cmp.Or(g.health, "/")
 	}
 	if p.opts.Database {
-		if g.migrate = manifest.Scripts.Migrate; p.has("prisma/migrations") { // its projects' scripts are often for development
+		if g.migrate = manifest.Scripts.Migrate; p.has("prisma/migrations") { // the migrate script of a Prisma project is often only for development
 			g.migrate = "prisma migrate deploy"
 		}
 	}
@@ -190,15 +190,15 @@ func (p project) node() *Guess {
 	if p.has("package-lock.json") {
 		g.build = []string{"npm ci"}
 	} else if locks := p.find("pnpm-lock.yaml", "bun.lock*"); len(locks) > 0 {
-		g.note("npm does not read " + locks[0] + ". If the nodes have your package manager, change the model's build command to use it.")
+		g.addNote("npm does not read " + locks[0] + ". If the nodes have your package manager, change the model's build command to use it.")
 	}
 	if manifest.Scripts.Build != "" {
 		g.build = append(g.build, "npm run build")
 	}
 	if g.command == "" && len(p.processes) == 0 && manifest.Scripts.Build != "" && p.has("index.html") {
 		g.build = append(g.build, "cp -a dist/. $out")
-		return p.asSite(g, "a static site that npm builds into dist")
+		return p.asStaticSite(g, "a static site that npm builds into dist")
 	}
-	g.build = append(g.build, copySource)
+	g.build = append(g.build, copySourceCommand)
 	return g
 }

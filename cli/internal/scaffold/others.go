@@ -14,32 +14,32 @@ import (
 	"github.com/isonomia-mesh/isonomia/model/ospackage"
 )
 
-// process is a line of a Procfile.
-type process struct{ name, command string }
+// procfileEntry is one line of a Procfile: a process name and its command.
+type procfileEntry struct{ name, command string }
 
-// parseProcfile returns nil unless a process keeps running. The one that becomes the service is first.
-func parseProcfile(text string) (all []process) {
+// parseProcfile returns a Procfile's entries with the main service first, or nil if it has no long-running process.
+func parseProcfile(text string) (all []procfileEntry) {
 	for line := range strings.Lines(text) {
 		name, command, _ := strings.Cut(line, ":")
 		if name, command = strings.TrimSpace(name), strings.TrimSpace(command); command != "" && shellword.IsPlain(name) {
-			all = append(all, process{name, command})
+			all = append(all, procfileEntry{name, command})
 		}
 	}
 	rank := map[string]int{"web": -1, "release": 1}
-	slices.SortStableFunc(all, func(a, b process) int { return rank[a.name] - rank[b.name] })
+	slices.SortStableFunc(all, func(a, b procfileEntry) int { return rank[a.name] - rank[b.name] })
 	if len(all) == 0 || all[0].name == "release" {
 		return nil
 	}
 	return all
 }
 
-func (p project) procfile() *Guess {
+func (p project) detectProcfile() *Guess {
 	return &Guess{Kind: Procfile, Found: "a program", Notes: []string{"Nothing is built or installed, so the nodes must already have the programs that the Procfile's command uses."}}
 }
 
-const maxWorkers = 20
+const maxProcfileWorkers = 20
 
-func (g *Guess) useProcfile(all []process) {
+func (g *Guess) useProcfile(all []procfileEntry) {
 	if len(all) == 0 {
 		return
 	}
@@ -55,8 +55,8 @@ func (g *Guess) useProcfile(all []process) {
 		switch {
 		case other.name == "release":
 			g.migrate = other.command
-		case slices.Contains([]string{"console", "shell", "rake", "test"}, other.name) || len(g.workers) == maxWorkers: // people start those by hand
-			g.note("The Procfile's line " + other.name + " is left out. Add a service or a job for it.")
+		case slices.Contains([]string{"console", "shell", "rake", "test"}, other.name) || len(g.workers) == maxProcfileWorkers: // processes with these names are usually started by hand
+			g.addNote("The Procfile's line " + other.name + " is left out. Add a service or a job for it.")
 		default:
 			g.workers = append(g.workers, other)
 		}
@@ -65,58 +65,58 @@ func (g *Guess) useProcfile(all []process) {
 
 // ExposedPort reports whether a project has a Dockerfile, and returns the first port that its last stage exposes, or 0.
 func ExposedPort(files fs.FS) (port int, found bool) {
-	g := project{files: files}.dockerfile()
+	g := project{files: files}.detectDockerfile()
 	if g == nil {
 		return 0, false
 	}
 	return g.exposed, true
 }
 
-func (p project) dockerfile() *Guess {
+func (p project) detectDockerfile() *Guess {
 	files := p.find("Dockerfile", "dockerfile", "Containerfile")
 	if len(files) == 0 {
 		return nil
 	}
 	const usualPort = 8080
-	lastStage := capture(`(?ims).*^\s*FROM\s(.*)`, p.read(files[0]))
-	exposed := portNumber(capture(`(?im)^\s*EXPOSE\s+(\d+)`, lastStage))
+	lastStage := firstSubmatch(`(?ims).*^\s*FROM\s(.*)`, p.read(files[0]))
+	exposed := portNumber(firstSubmatch(`(?im)^\s*EXPOSE\s+(\d+)`, lastStage))
 	g := &Guess{Kind: Dockerfile, Found: "a Dockerfile", fixedPort: cmp.Or(exposed, usualPort), exposed: exposed, dockerfile: files[0],
-		imageCheck: capture(`(?im)^\s*HEALTHCHECK\s+(--|CMD)`, lastStage) != ""}
+		imageCheck: firstSubmatch(`(?im)^\s*HEALTHCHECK\s+(--|CMD)`, lastStage) != ""}
 	if exposed == 0 {
-		g.note(fmt.Sprintf("The Dockerfile names no port, so %d is a guess.", usualPort))
+		g.addNote(fmt.Sprintf("The Dockerfile names no port, so %d is a guess.", usualPort))
 	}
-	g.note("This computer builds the image, with Docker, Podman or Buildah. Write .env, .git and " + ModelFile + " into .dockerignore.")
+	g.addNote("This computer builds the image, with Docker, Podman or Buildah. Write .env, .git and " + ModelFile + " into .dockerignore.")
 	return g
 }
 
-func (p project) static() *Guess {
+func (p project) detectStaticSite() *Guess {
 	pages := p.find("dist/index.html", "_site/index.html", "build/index.html", "index.html", "public/index.html")
 	if len(pages) == 0 {
 		return nil
 	}
 	g := &Guess{dir: path.Dir(pages[0]), leaveOut: []string{".*", "!.well-known"}}
-	return p.asSite(g, "a static site ("+pages[0]+")")
+	return p.asStaticSite(g, "a static site ("+pages[0]+")")
 }
 
-func (p project) asSite(g *Guess, found string) *Guess {
+func (p project) asStaticSite(g *Guess, found string) *Guess {
 	g.Kind, g.Found, g.requires, g.bin, g.command = Static, found, "python3", "", "python3 -m http.server --bind $HOST $PORT"
 	if g.onlyFiles = p.opts.Host != "" && p.opts.Health == ""; g.onlyFiles {
 		return g
 	}
 	g.health, g.Packages = "/", append(g.Packages, ospackage.Of("python3"))
-	g.note("Python's simple server publishes every file of the package. If you give --host and no --health, Isonomia serves the files itself.")
+	g.addNote("Python's simple server publishes every file of the package. If you give --host and no --health, Isonomia serves the files itself.")
 	return g
 }
 
-func (p project) executable() *Guess {
-	programs := slices.DeleteFunc(p.find("*", "bin/*"), func(name string) bool { return !p.runsOnLinux(name) })
+func (p project) detectExecutable() *Guess {
+	programs := slices.DeleteFunc(p.find("*", "bin/*"), func(name string) bool { return !p.isLinuxExecutable(name) })
 	if len(programs) != 1 {
 		return nil
 	}
-	return &Guess{Kind: Executable, Found: "an executable (" + programs[0] + ")", command: shellword.Quote(relative(programs[0]))}
+	return &Guess{Kind: Executable, Found: "an executable (" + programs[0] + ")", command: shellword.Quote(withDotSlash(programs[0]))}
 }
 
-func (p project) runsOnLinux(name string) bool {
+func (p project) isLinuxExecutable(name string) bool {
 	f, err := p.files.Open(name)
 	if err != nil {
 		return false
@@ -125,8 +125,8 @@ func (p project) runsOnLinux(name string) bool {
 	const elf = "\x7fELF"
 	head, _ := io.ReadAll(io.LimitReader(f, int64(len(elf))))
 	info, err := f.Stat()
-	mayRun := err == nil && info.Mode()&0o111 != 0 || runtime.GOOS == "windows" // which has no execute bits
+	mayRun := err == nil && info.Mode()&0o111 != 0 || runtime.GOOS == "windows" // Windows has no execute bits
 	return mayRun && (string(head) == elf || strings.HasPrefix(string(head), "#!"))
 }
 
-func relative(name string) string { return strings.TrimSuffix("./"+name, "/.") }
+func withDotSlash(name string) string { return strings.TrimSuffix("./"+name, "/.") }

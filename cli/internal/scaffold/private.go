@@ -15,8 +15,8 @@ func (g Guess) PackageDir() string {
 	return cmp.Or(g.dir, ".")
 }
 
-// Private returns the lines of an ignore file that keep history, passwords and keys out of the package in files. In the
-// two upper levels, keys are also found by their content.
+// Private returns ignore-file lines that keep version history, passwords and keys out of the package. In the top two directory levels, it also
+// recognises keys by their content.
 func Private(files fs.FS) []string {
 	lines := []string{".git", ".hg", ".svn", ".env", ".env.*", "*.env", ".envrc", ".netrc", ".ssh", ".aws", "*.key", "*.pem", "*.p12", "*.pfx",
 		"id_rsa*", "id_ecdsa*", "id_ed25519*", "/token.txt"}

@@ -13,7 +13,7 @@ import (
 )
 
 const (
-	frame = `# This model tells Isonomia how to run the project. isonomia init guessed it, so check and edit it.
+	modelTemplate = `# This model tells Isonomia how to run the project. isonomia init guessed it, so check and edit it.
 # Isonomia's docs/models/MODEL.md describes the language.
 
 # system = %[1]q # separates this project from others in the cluster
@@ -23,7 +23,7 @@ expose = "cluster" # only this project's services can connect to a port, unless 
 service %[1]q {
 %[2]s}
 `
-	example = `type = "process"
+	exampleServiceTemplate = `type = "process"
 # package = "./app" # a directory with your program
 
 port "http" {
@@ -34,13 +34,13 @@ run {
 command = ["sh", "-c", "sed -n '/^.$/q'; printf 'HTTP/1.0 200 OK\\r\\n\\r\\nHello from ${self.node}\\n'"]
 }
 `
-	imageVariable = `
+	imageVariableTemplate = `
 # Each deploy builds the image on this computer. The value may also be an image in a registry, or a file from docker save.
 variable "image" {
 default = "./%s"
 }
 `
-	image = `type = "image"
+	imageServiceTemplate = `type = "image"
 image = var.image
 %s# isolation = "container" # if the image must start as root, as under Docker; the nodes then need runc
 
@@ -51,12 +51,12 @@ run {
 env = %s
 }
 `
-	ingress = `
+	ingressTemplate = `
 # Every node serves this host name over HTTPS.
 ingress %s {
 %s}
 `
-	database = `
+	databaseTemplate = `
 service %q {
 type = "postgresql-database"
 }
@@ -68,36 +68,36 @@ replicas = %d # standbys on other nodes; a standby takes over if the server's no
 `
 )
 
-// fromModel has the expressions for the variables that a command may use without a shell.
-var fromModel = map[string]string{"$PORT": "self.port.http", "$HOST": "self.host", "$LISTEN": "hostport(self.host, self.port.http)"}
+// modelVariables maps the shell variables that a command may use to model expressions, so that the command needs no shell.
+var modelVariables = map[string]string{"$PORT": "self.port.http", "$HOST": "self.host", "$LISTEN": "hostport(self.host, self.port.http)"}
 
 // Model returns the text of ModelFile.
 func (g Guess) Model() []byte {
 	var body, rest string
 	switch {
 	case g.onlyFiles:
-		body = g.packaged(types.Package) + g.buildBlock()
+		body = g.typeAndPackageAttributes(types.Package) + g.buildBlock()
 	case g.Kind == Example:
-		body = fmt.Sprintf(example, g.sharedPort())
+		body = fmt.Sprintf(exampleServiceTemplate, g.sharedPortAttributes())
 	case g.Kind == Dockerfile:
-		body = fmt.Sprintf(image, g.dependsOn(), g.sharedPort(), g.fixedPort, g.env(fmt.Sprint("PORT = ", g.fixedPort)))
-		rest = fmt.Sprintf(imageVariable, g.dockerfile)
+		body = fmt.Sprintf(imageServiceTemplate, g.dependsOn(), g.sharedPortAttributes(), g.fixedPort, g.envObject(fmt.Sprint("PORT = ", g.fixedPort)))
+		rest = fmt.Sprintf(imageVariableTemplate, g.dockerfile)
 	default:
-		body = g.program(types.Process, "")
+		body = g.serviceBody(types.Process, "")
 	}
 	if !g.onlyFiles {
 		body += g.healthBlock() + "\n# instances = 2 # each instance runs on a different node\n"
 	}
 	if g.opts.Host != "" {
-		rest += fmt.Sprintf(ingress, literal(g.opts.Host), g.route())
+		rest += fmt.Sprintf(ingressTemplate, hclString(g.opts.Host), g.ingressBody())
 	}
-	return config.Format([]byte(fmt.Sprintf(frame, g.Service, body) + rest + g.companions()))
+	return config.Format([]byte(fmt.Sprintf(modelTemplate, g.Service, body) + rest + g.additionalServices()))
 }
 
-// route returns the body of the ingress.
-func (g Guess) route() string {
+// ingressBody returns the attributes of the model's ingress block.
+func (g Guess) ingressBody() string {
 	const uploads = "buffer_uploads = true # slow clients do not block a worker; remove this if the program needs request bodies as they arrive\n"
-	name := literal(g.Service)
+	name := hclString(g.Service)
 	switch {
 	case g.onlyFiles:
 		return "files = " + name + "\ncompress = true\n# fallback = \"index.html\" # for a single-page application\n"
@@ -107,24 +107,24 @@ func (g Guess) route() string {
 	return "service = " + name + "\n" + uploads
 }
 
-func (g Guess) packaged(typ string) string {
-	return fmt.Sprintf("type = %q\npackage = %q # the files that .isonomiaignore lists are left out\n", typ, relative(g.PackageDir()))
+func (g Guess) typeAndPackageAttributes(typ string) string {
+	return fmt.Sprintf("type = %q\npackage = %q # the files that .isonomiaignore lists are left out\n", typ, withDotSlash(g.PackageDir()))
 }
 
-// program returns the body of a service that runs the command. more are further attributes.
-func (g Guess) program(typ, more string) string {
-	body := g.packaged(typ)
+// serviceBody returns the body of a service block that runs g's command. more holds additional attributes.
+func (g Guess) serviceBody(typ, more string) string {
+	body := g.typeAndPackageAttributes(typ)
 	if g.requires != "" {
 		body += fmt.Sprintf("requires = [%q] # the service runs only on nodes that have this program\n", g.requires)
 	}
 	return body + g.dependsOn() + more + "\n" + g.buildBlock() + g.portBlock() + g.runBlock()
 }
 
-// names has those of a model's services.
-type names map[string]bool
+// serviceNames is the set of service names already used in the model.
+type serviceNames map[string]bool
 
-// take returns a name that no other service has.
-func (taken names) take(wanted string) string {
+// reserve returns wanted, with a number appended if that is taken, and marks the result as used.
+func (taken serviceNames) reserve(wanted string) string {
 	name := Name(wanted)
 	for i := 2; taken[name]; i++ {
 		name = fmt.Sprintf("%.50s%d", Name(wanted), i)
@@ -133,26 +133,26 @@ func (taken names) take(wanted string) string {
 	return name
 }
 
-func (g Guess) databaseName() string { return names{g.Service: true}.take("db") }
+func (g Guess) databaseName() string { return serviceNames{g.Service: true}.reserve("db") }
 
-// companions returns the services beside the main one: workers, the migration and the database.
-func (g Guess) companions() (text string) {
-	taken, users := names{g.Service: true, g.databaseName(): true}, []string{literal(g.Service)}
+// additionalServices returns the blocks of the services besides the main one: workers, the migration job and the database.
+func (g Guess) additionalServices() (text string) {
+	taken, users := serviceNames{g.Service: true, g.databaseName(): true}, []string{hclString(g.Service)}
 	add := func(comment, name, typ, command, more string) {
 		other := g
 		other.command, other.noPort = command, true
-		text += fmt.Sprintf("\n# %s\nservice %q {\n%s}\n", comment, name, other.program(typ, more))
+		text += fmt.Sprintf("\n# %s\nservice %q {\n%s}\n", comment, name, other.serviceBody(typ, more))
 	}
 	for _, worker := range g.workers {
-		name := taken.take(worker.name)
+		name := taken.reserve(worker.name)
 		add("This service comes from a line of the Procfile.", name, types.Process, worker.command, "")
-		users = append(users, literal(name))
+		users = append(users, hclString(name))
 	}
 	if g.migrate != "" {
-		add("This job runs before each new version starts. If the job fails, the old version keeps running.", taken.take("migrate"), types.Job, g.migrate, "before = ["+strings.Join(users, ", ")+"]\n")
+		add("This job runs before each new version starts. If the job fails, the old version keeps running.", taken.reserve("migrate"), types.Job, g.migrate, "before = ["+strings.Join(users, ", ")+"]\n")
 	}
 	if g.opts.Database {
-		text += fmt.Sprintf(database, g.databaseName(), taken.take("postgres"), g.opts.Replicas)
+		text += fmt.Sprintf(databaseTemplate, g.databaseName(), taken.reserve("postgres"), g.opts.Replicas)
 	}
 	return text
 }
@@ -164,45 +164,46 @@ func (g Guess) dependsOn() string {
 	return fmt.Sprintf("depends_on = [%q]\n", g.databaseName())
 }
 
-func (g Guess) exposure() string {
+func (g Guess) exposeAttribute() string {
 	if g.opts.Host != "" {
 		return "expose = \"cluster\" # outside clients connect through the ingress\n"
 	}
 	return "expose = \"public\"\n"
 }
 
-func (g Guess) sharedPort() string {
+func (g Guess) sharedPortAttributes() string {
 	if g.opts.Host != "" {
-		return g.exposure()
+		return g.exposeAttribute()
 	}
-	return g.exposure() + "assign = \"shared\" # every node accepts connections on the same port; isonomia ports shows the number\n"
+	return g.exposeAttribute() + "assign = \"shared\" # every node accepts connections on the same port; isonomia ports shows the number\n"
 }
 
-func (g Guess) lacksCheck() bool {
+func (g Guess) lacksHealthCheck() bool {
 	return g.health == "" && !g.noPort && !g.imageCheck && !g.onlyFiles && g.Kind != Example
 }
 
-// healthBlock writes no check of the port alone: that is the default, and a block would end the comparison of published versions.
+// healthBlock returns the service's health block. It writes none that only checks the port: that is the default, and an explicit block would disable
+// the comparison of a published service's new and old versions.
 func (g Guess) healthBlock() string {
 	const why = "# A new version gets requests only after this path answers with a status below 400.\n"
 	switch {
-	case g.lacksCheck():
+	case g.lacksHealthCheck():
 		return why + "# health { http = \"/\" }\n"
 	case g.health == "" || g.noPort:
 		return ""
 	case g.opts.Host != "":
-		return why + "health {\nhttp = " + literal(g.health) + "\nhost = " + literal(strings.Replace(g.opts.Host, "*", "www", 1)) + "\n}\n"
+		return why + "health {\nhttp = " + hclString(g.health) + "\nhost = " + hclString(strings.Replace(g.opts.Host, "*", "www", 1)) + "\n}\n"
 	}
-	return why + "health {\nhttp = " + literal(g.health) + "\n}\n"
+	return why + "health {\nhttp = " + hclString(g.health) + "\n}\n"
 }
 
-// env returns the given variables, and those that all services of the project get, as an object; "" if there are none.
-func (g Guess) env(all ...string) string {
+// envObject returns an HCL object with the given variables and those that all of the project's services get, or "" if there are none.
+func (g Guess) envObject(all ...string) string {
 	if setting := map[Kind]string{Node: `NODE_ENV = "production"`, Python: `PYTHONUNBUFFERED = "1"`}[g.Kind]; setting != "" {
 		all = append(all, setting)
 	}
 	if g.settings != "" {
-		all = append(all, "DJANGO_SETTINGS_MODULE = "+literal(settingsModule), "ALLOWED_HOSTS = "+literal(cmp.Or(strings.TrimPrefix(g.opts.Host, "*"), "*")))
+		all = append(all, "DJANGO_SETTINGS_MODULE = "+hclString(djangoSettingsModule), "ALLOWED_HOSTS = "+hclString(cmp.Or(strings.TrimPrefix(g.opts.Host, "*"), "*")))
 	}
 	if g.opts.Database {
 		all = append(all, "DATABASE_URL = dep."+g.databaseName()+".url")
@@ -217,7 +218,7 @@ func (g Guess) env(all ...string) string {
 	return "{ " + strings.Join(all, ", ") + " }"
 }
 
-// Listening says what the model assumes of the program's port, or "" if it assumes nothing.
+// Listening returns a sentence about the port on which the model expects the program to listen, or "" if it expects none in particular.
 func (g Guess) Listening() string {
 	switch {
 	case g.noPort || g.Kind == Example || strings.Contains(g.command, "$PORT") || strings.Contains(g.command, "$LISTEN"):
@@ -233,7 +234,7 @@ func (g Guess) buildBlock() string {
 		return ""
 	}
 	text := "# The build runs on a node, in a copy of the source. The directory $out becomes the package.\nbuild {\n" +
-		"command = " + inShell(strings.Join(g.build, " && ")) + "\n"
+		"command = " + shellCommandExpression(strings.Join(g.build, " && ")) + "\n"
 	if g.network {
 		text += "network = true # to download dependencies\n"
 	}
@@ -246,16 +247,16 @@ func (g Guess) portBlock() string {
 		return ""
 	case g.fixedPort != 0:
 		return fmt.Sprintf("# Once the program reads $PORT, remove listen, so that updates do not interrupt the service.\n"+
-			"port \"http\" {\n%sassign = %d\nlisten = \"service\"\n}\n", g.exposure(), g.fixedPort)
+			"port \"http\" {\n%sassign = %d\nlisten = \"service\"\n}\n", g.exposeAttribute(), g.fixedPort)
 	case g.Listening() != "":
 		return "# For a program with a fixed port, write assign = NUMBER and listen = \"service\".\n" +
-			"# For a program without a port, remove this block and PORT.\nport \"http\" {\n" + g.sharedPort() + "}\n"
+			"# For a program without a port, remove this block and PORT.\nport \"http\" {\n" + g.sharedPortAttributes() + "}\n"
 	}
-	return "port \"http\" {\n" + g.sharedPort() + "}\n"
+	return "port \"http\" {\n" + g.sharedPortAttributes() + "}\n"
 }
 
 func (g Guess) runBlock() string {
-	command := g.arguments()
+	command := g.commandExpression()
 	var env []string
 	if !g.noPort && g.Kind != Static {
 		env = append(env, "PORT = self.port.http")
@@ -265,11 +266,11 @@ func (g Guess) runBlock() string {
 	}
 	for _, variable := range []string{"$HOST", "$LISTEN"} {
 		if !g.noPort && strings.Contains(command, variable) {
-			env = append(env, variable[1:]+" = "+fromModel[variable])
+			env = append(env, variable[1:]+" = "+modelVariables[variable])
 		}
 	}
 	text := "# The package is read-only. Keep data in $STATE_DIRECTORY, and add state {} to have it backed up.\nrun {\ncommand = " + command + "\n"
-	if object := g.env(env...); object != "" {
+	if object := g.envObject(env...); object != "" {
 		text += "env = " + object + "\n"
 	}
 	if g.build == nil {
@@ -278,29 +279,29 @@ func (g Guess) runBlock() string {
 	return text + "}\n"
 }
 
-// arguments returns the command as a list. It uses a shell only for the shell's syntax, or to search the built programs.
-func (g Guess) arguments() string {
+// commandExpression returns the command as an HCL list. It uses a shell only if the command needs shell syntax, or a PATH with the built programs.
+func (g Guess) commandExpression() string {
 	words := strings.Fields(g.command)
 	simple := len(words) > 0 && !strings.Contains(words[0], "=") && !strings.ContainsAny(g.command, ";&|(\n")
-	needsShell := func(word string) bool { return !shellword.IsPlain(word) && (g.noPort || fromModel[word] == "") }
+	needsShell := func(word string) bool { return !shellword.IsPlain(word) && (g.noPort || modelVariables[word] == "") }
 	if simple && !slices.ContainsFunc(words, needsShell) && (g.bin == "" || words[0] == "node" || strings.HasPrefix(words[0], g.bin+"/")) {
 		for i, word := range words {
-			words[i] = cmp.Or(fromModel[word], literal(word))
+			words[i] = cmp.Or(modelVariables[word], hclString(word))
 		}
 		return "[" + strings.Join(words, ", ") + "]"
 	}
 	line := g.command
 	if simple && words[0] != "exec" {
-		line = "exec " + line // so that the program gets the signal to stop
+		line = "exec " + line // exec, so that the stop signal reaches the program and not the shell
 	}
 	if g.bin != "" {
 		line = "PATH=$PWD/" + g.bin + ":$PATH; " + line
 	}
-	return inShell(line)
+	return shellCommandExpression(line)
 }
 
-func inShell(line string) string { return `["sh", "-c", ` + literal(line) + "]" }
+func shellCommandExpression(line string) string { return `["sh", "-c", ` + hclString(line) + "]" }
 
-func literal(text string) string {
+func hclString(text string) string {
 	return hcltext.Quote(strings.ToValidUTF8(text, "?"))
 }

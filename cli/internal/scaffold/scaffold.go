@@ -1,4 +1,4 @@
-// Package scaffold guesses a first model from the files of a project. It reads only the fs.FS that it is given, and runs nothing.
+// Package scaffold generates a first model by examining a project's files. It reads only the fs.FS that it is given, and runs nothing.
 package scaffold
 
 import (
@@ -17,7 +17,7 @@ import (
 	"github.com/isonomia-mesh/isonomia/model/state"
 )
 
-// Kind is a kind of project.
+// Kind is a project's language, or the way in which it is run.
 type Kind string
 
 // The kinds of projects.
@@ -31,88 +31,88 @@ const (
 	Static     Kind = "static"
 	Executable Kind = "executable"
 	Example    Kind = "example"
-	Compose    Kind = "compose" // needs no model
+	Compose    Kind = "compose" // a Compose project needs no model
 )
 
-// ModelFile is the model in the project's directory.
+// ModelFile is the name of the generated model file in the project's directory.
 const ModelFile = "services.hcl"
 
-// Options are what the user asks for.
+// Options are the user's choices for the generated model, from the flags of "isonomia init".
 type Options struct {
-	Host       string // to publish the service under
-	Health     string // a path, instead of the guessed one
-	Database   bool   // PostgreSQL
-	Replicas   int    // of the database
-	Dockerfile bool   // use it, whatever else the project has
+	Host       string // the host name under which to publish the service
+	Health     string // an HTTP path for the health check, which overrides the detected one
+	Database   bool   // add a PostgreSQL database
+	Replicas   int    // the number of database replicas
+	Dockerfile bool   // use the Dockerfile, even if the project could run another way
 }
 
-// Guess is what a project seems to be, and how it runs.
+// Guess describes what kind of project was detected, and how to build and run it.
 type Guess struct {
 	Kind     Kind     `json:"kind"`
 	Service  string   `json:"service"`
-	Found    string   `json:"found"`              // for people
-	Notes    []string `json:"notes,omitempty"`    // what to check
-	Packages []string `json:"packages,omitempty"` // of Debian, which the nodes need
+	Found    string   `json:"found"`              // a description of the detected project, for messages
+	Notes    []string `json:"notes,omitempty"`    // things that the user should check
+	Packages []string `json:"packages,omitempty"` // the Debian packages that the nodes need
 
 	opts      Options
-	dir       string   // of the package; "" is the project's
-	requires  string   // a program on the node
-	build     []string // shell commands
-	network   bool     // the build downloads
-	command   string   // for a shell
-	bin       string   // where the build puts programs
-	fixedPort int      // 0: the program reads $PORT
+	dir       string   // the package's directory; empty means the project's root
+	requires  string   // a program that must be installed on the node
+	build     []string // the build's shell commands
+	network   bool     // the build needs network access
+	command   string   // the shell command that starts the program
+	bin       string   // the directory in which the build puts programs
+	fixedPort int      // the port in the source code; 0 if the program reads $PORT
 	noPort    bool
-	leaveOut  []string // what the build makes anew
+	leaveOut  []string // ignore patterns for files that the build regenerates
 
 	dockerfile string
-	exposed    int  // by the Dockerfile
-	onlyFiles  bool // the ingress serves the package, and nothing runs
+	exposed    int  // the port in the Dockerfile's EXPOSE
+	onlyFiles  bool // the ingress serves the package's files, and no process runs
 	wsgi       bool
-	health     string    // a path that the program seems to answer
-	imageCheck bool      // the Dockerfile has a HEALTHCHECK
-	migrate    string    // for a shell; runs before each new version
-	workers    []process // further lines of the Procfile
-	settings   string    // Django's module
+	health     string          // an HTTP path that the program seems to serve
+	imageCheck bool            // the Dockerfile has a HEALTHCHECK
+	migrate    string          // the shell command that migrates the database before each new version
+	workers    []procfileEntry // the Procfile's other long-running processes
+	settings   string          // the Django settings module
 }
 
-// Detect examines the project in files, whose directory has that name.
+// Detect examines the project in files, and guesses how to run it. The service is named after dirName.
 func Detect(files fs.FS, dirName string, opts Options) Guess {
 	p := project{files: files, name: Name(dirName), opts: opts}
 	p.processes = parseProcfile(p.read("Procfile"))
 	g := p.guess()
 	g.Service, g.opts, g.health = p.name, opts, cmp.Or(opts.Health, g.health)
-	if g.Kind != Dockerfile && p.dockerfile() != nil {
-		g.note("The Dockerfile is not used. To run its image, delete " + ModelFile + " and repeat this command with --dockerfile.")
+	if g.Kind != Dockerfile && p.detectDockerfile() != nil {
+		g.addNote("The Dockerfile is not used. To run its image, delete " + ModelFile + " and repeat this command with --dockerfile.")
 	}
 	for _, file := range p.find("*compose*.yaml", "*compose*.yml") {
-		g.note("The model does not use " + file + ". To run that Compose file instead, deploy the file by its name.")
+		g.addNote("The model does not use " + file + ". To run that Compose file instead, deploy the file by its name.")
 	}
 	if p.has(".env") && g.PackageDir() != "" {
-		g.note(".env stays on this computer. Put its settings into env in the model, and its passwords into secrets: see isonomia secret --help")
+		g.addNote(".env stays on this computer. Put its settings into env in the model, and its passwords into secrets: see isonomia secret --help")
 	}
-	if g.lacksCheck() {
-		g.note("No HTTP path for a health check was found, so the service is treated as healthy when its port is open. Add a path in the model's health block.")
+	if g.lacksHealthCheck() {
+		g.addNote("No HTTP path for a health check was found, so the service is treated as healthy when its port is open. Add a path in the model's health block.")
 	}
 	if opts.Host != "" {
-		g.note("Point the DNS records of " + opts.Host + " at the nodes, and open ports 80 and 443 on the nodes.")
+		g.addNote("Point the DNS records of " + opts.Host + " at the nodes, and open ports 80 and 443 on the nodes.")
 	}
 	if opts.Database {
 		g.Packages = append(g.Packages, ospackage.PostgreSQL)
-		g.note("The program gets the URL of its database in $DATABASE_URL.")
+		g.addNote("The program gets the URL of its database in $DATABASE_URL.")
 	}
 	if opts.Database && g.migrate == "" {
-		g.note("No database migration was found. To add one, see docs/models/MIGRATIONS.md.")
+		g.addNote("No database migration was found. To add one, see docs/models/MIGRATIONS.md.")
 	}
 	return *g
 }
 
 func (p project) guess() *Guess {
-	if g := p.dockerfile(); g != nil && p.opts.Dockerfile {
+	if g := p.detectDockerfile(); g != nil && p.opts.Dockerfile {
 		return g
 	}
-	// Projects in other languages often have a package.json for their assets, and many have an index.html.
-	for _, detect := range []func() *Guess{p.golang, p.rust, p.python, p.node, p.procfile, p.dockerfile, p.static, p.executable} {
+	// The order matters: projects in other languages often have a package.json for their assets, and many have an index.html.
+	for _, detect := range []func() *Guess{p.detectGo, p.detectRust, p.detectPython, p.detectNodeJS, p.detectProcfile, p.detectDockerfile, p.detectStaticSite, p.detectExecutable} {
 		g := detect()
 		if g == nil {
 			continue
@@ -144,25 +144,25 @@ func (g Guess) Check() error {
 	return nil
 }
 
-func (g *Guess) note(text string) { g.Notes = append(g.Notes, text) }
+func (g *Guess) addNote(text string) { g.Notes = append(g.Notes, text) }
 
-// Name makes the name of a service from any text.
+// Name converts any text to a valid service name.
 func Name(text string) string {
-	text = regexp.MustCompile(`\p{Mn}`).ReplaceAllString(norm.NFKD.String(text), "") // accents
+	text = regexp.MustCompile(`\p{Mn}`).ReplaceAllString(norm.NFKD.String(text), "") // removes accents
 	name := strings.Trim(regexp.MustCompile(`[^a-z0-9]+`).ReplaceAllString(strings.ToLower(text), "-"), "-")
 	return cmp.Or(strings.TrimRight(name[:min(len(name), state.MaxNameLength)], "-"), "app")
 }
 
 const (
-	maxFile    = 1 << 20 // bytes; a larger file counts as empty
-	maxMatches = 200     // of one pattern
+	maxFileBytes   = 1 << 20 // a larger file is treated as empty
+	maxGlobMatches = 200     // the most files examined for one glob pattern
 )
 
 type project struct {
 	files     fs.FS
 	name      string
 	opts      Options
-	processes []process
+	processes []procfileEntry
 }
 
 func (p project) has(name string) bool {
@@ -170,7 +170,7 @@ func (p project) has(name string) bool {
 	return err == nil
 }
 
-// isFile is false for a named pipe, whose opening would block.
+// isFile reports whether name is a regular file. That excludes named pipes, which would block when opened.
 func (p project) isFile(name string) bool {
 	info, err := fs.Stat(p.files, name)
 	return err == nil && info.Mode().IsRegular()
@@ -186,15 +186,15 @@ func (p project) read(name string) string {
 		return ""
 	}
 	defer f.Close()
-	text, _ := textfile.Read(f, maxFile)
+	text, _ := textfile.Read(f, maxFileBytes)
 	return string(text)
 }
 
-// find returns the files that match, in the order of the patterns.
+// find returns the regular files that match the glob patterns, in the order of the patterns.
 func (p project) find(patterns ...string) (names []string) {
 	for _, pattern := range patterns {
 		matches, _ := fs.Glob(p.files, pattern)
-		for _, name := range matches[:min(len(matches), maxMatches)] {
+		for _, name := range matches[:min(len(matches), maxGlobMatches)] {
 			if p.isFile(name) {
 				names = append(names, name)
 			}
@@ -203,8 +203,8 @@ func (p project) find(patterns ...string) (names []string) {
 	return names
 }
 
-// capture returns the first group of the first match. Patterns are compiled here, so that other commands do not pay for them.
-func capture(pattern, text string) string {
+// firstSubmatch returns the first group of pattern's first match. It compiles the pattern on each call, so that other commands start faster.
+func firstSubmatch(pattern, text string) string {
 	if m := regexp.MustCompile(pattern).FindStringSubmatch(text); m != nil {
 		return m[1]
 	}
@@ -219,25 +219,25 @@ func portNumber(text string) int {
 	return int(n)
 }
 
-// fixedPort returns the port that a program's source names, or 0 if it seems to read $PORT.
-func fixedPort(source string) int {
-	if capture(`(["'.${]PORT\b|\bPORT\b.*process\.env)`, source) != "" {
+// detectFixedPort returns the port number that is hard-coded in a program's source, or 0 if the program seems to read $PORT.
+func detectFixedPort(source string) int {
+	if firstSubmatch(`(["'.${]PORT\b|\bPORT\b.*process\.env)`, source) != "" {
 		return 0
 	}
-	return portNumber(capture(`(?i)(?:\blisten\(|\bport\s*:?=\s*|--port |"(?:0\.0\.0\.0)?:|\(\(["'](?:0\.0\.0\.0)?["'], *)(\d{4,5})\b`, source))
+	return portNumber(firstSubmatch(`(?i)(?:\blisten\(|\bport\s*:?=\s*|--port |"(?:0\.0\.0\.0)?:|\(\(["'](?:0\.0\.0\.0)?["'], *)(\d{4,5})\b`, source))
 }
 
-// healthRoute matches the usual names of a route for health checks.
-const healthRoute = `(?:api/)?(?:healthz?|healthcheck|livez|up|ping)/?`
+// healthRoutePattern matches the usual names of a route for health checks.
+const healthRoutePattern = `(?:api/)?(?:healthz?|healthcheck|livez|up|ping)/?`
 
-// healthPath returns a path for which a program's main source has a route, or "". A blind guess would fail the first deploy of an API.
-func healthPath(source string) string {
+// detectHealthPath returns a path that the program's main source file has a route for, or "". A blind guess could fail the first deploy.
+func detectHealthPath(source string) string {
 	const route = `(?m)^[ \t]*(?:@\w+|app|fastify|http|mux|[re])?\.(?i:get|route|handle|handlefunc)\(\s*["'](?:GET )?`
-	if path := capture(route+`(/`+healthRoute+`)["']`, source); path != "" {
+	if path := firstSubmatch(route+`(/`+healthRoutePattern+`)["']`, source); path != "" {
 		return path
 	}
-	if capture(`(?i)(auth|login|jwt|methods=\[["']POST["']\])`, source) != "" { // the front page may refuse a stranger's GET
+	if firstSubmatch(`(?i)(auth|login|jwt|methods=\[["']POST["']\])`, source) != "" { // the front page may reject an anonymous GET
 		return ""
 	}
-	return cmp.Or(capture(route+`(/)["']`, source), capture(`(?m)^app\.use\(['"](/)['"], indexRouter`, source))
+	return cmp.Or(firstSubmatch(route+`(/)["']`, source), firstSubmatch(`(?m)^app\.use\(['"](/)['"], indexRouter`, source))
 }

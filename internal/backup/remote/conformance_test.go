@@ -15,16 +15,12 @@ import (
 
 	"github.com/isonomia-mesh/isonomia/internal/backup/remote"
 	"github.com/isonomia-mesh/isonomia/internal/backup/remote/remotetest"
+	"github.com/isonomia-mesh/isonomia/internal/testkit"
 )
 
 const noRetry = -1
 
-func must(t testing.TB, err error) {
-	t.Helper()
-	if err != nil {
-		t.Fatal(err)
-	}
-}
+var must = testkit.Check
 
 // wantError checks the cause, unless it is nil, and parts of the text.
 func wantError(t *testing.T, err, cause error, parts ...string) {

@@ -30,11 +30,7 @@ func TestFullThenUnmountedDisk(t *testing.T) {
 	onFileTrees(t, func(t *testing.T, server remotetest.Server) {
 		root := server.URL.Path
 		must(t, os.Mkdir(root, 0o700))
-		testkit.NeedNamespaces(t)
-		if err := syscall.Mount("tmpfs", root, "tmpfs", 0, "size=256k"); err != nil {
-			t.Fatal(err)
-		}
-		defer syscall.Unmount(root, syscall.MNT_DETACH)
+		testkit.MountTmpfs(t, root, "size=256k")
 		s := server.Open(t, remote.Options{})
 		wantError(t, s.Put(t.Context(), "a/large", random(300_000)), remote.ErrFull)
 		must(t, s.Put(t.Context(), "a/b", random(200_000)))

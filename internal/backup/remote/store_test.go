@@ -10,6 +10,8 @@ import (
 	"testing"
 	"testing/synctest"
 	"time"
+
+	"github.com/isonomia-mesh/isonomia/internal/testkit"
 )
 
 // scripted is a backend whose put does what the test says.
@@ -22,9 +24,7 @@ func (s scripted) put(t *try, _ string, data *upload) error { return s.do(t.send
 
 func scriptedStore(t *testing.T, options Options, do func(io.Reader) error) *store {
 	s, err := open(t.Context(), URL{Scheme: Directory}, Login{}, options)
-	if err != nil {
-		t.Fatal(err)
-	}
+	testkit.Check(t, err)
 	s.backend = scripted{do: do}
 	return s
 }
@@ -88,9 +88,7 @@ func TestRateIsSharedByAllCalls(t *testing.T) {
 	dir := t.TempDir()
 	synctest.Test(t, func(t *testing.T) {
 		s, err := Open(t.Context(), URL{Scheme: Directory, Path: dir}, Login{}, Options{Create: true, UploadRate: 1000, DownloadRate: 500})
-		if err != nil {
-			t.Fatal(err)
-		}
+		testkit.Check(t, err)
 		takes := func(want time.Duration, do func(name string) error) {
 			var all sync.WaitGroup
 			began := time.Now()

@@ -21,18 +21,14 @@ import (
 	"github.com/zeebo/blake3"
 
 	"github.com/isonomia-mesh/isonomia/internal/backup/remote"
+	"github.com/isonomia-mesh/isonomia/internal/testkit"
 	"github.com/isonomia-mesh/isonomia/snapshotstore"
 	"github.com/isonomia-mesh/isonomia/snapshotstore/tree"
 )
 
 const day = 24 * time.Hour
 
-func check(t testing.TB, err error) {
-	t.Helper()
-	if err != nil {
-		t.Fatal(err)
-	}
-}
+var check = testkit.Check
 
 func wantError(t testing.TB, err, cause error, text string) {
 	t.Helper()

@@ -7,6 +7,8 @@ import (
 	"strings"
 	"syscall"
 	"testing"
+
+	"github.com/isonomia-mesh/isonomia/internal/testkit"
 )
 
 func TestOnlyUsualSystemLinksAreResolved(t *testing.T) {
@@ -14,9 +16,7 @@ func TestOnlyUsualSystemLinksAreResolved(t *testing.T) {
 	root := t.TempDir()
 	err := cmp.Or(os.Mkdir(root+"/var", 0o755), os.Mkdir(root+"/sbin", 0o755), os.Symlink("usr/lib", root+"/lib"), os.Symlink("../run", root+"/var/run"),
 		os.Symlink("/etc", root+"/var/lock"), os.Symlink("/usr/lib", root+"/srv"))
-	if err != nil {
-		t.Fatal(err)
-	}
+	testkit.Check(t, err)
 	for path, want := range map[string]string{"/lib/modules": "/usr/lib/modules", "/var/run": "/run", "/var/lock/a": "/var/lock/a", "/sbin/a": "/sbin/a", "/srv/a": "/srv/a"} {
 		if got := resolveBelow(root, path); got != want {
 			t.Errorf("%s is resolved to %s, want %s", path, got, want)
@@ -27,15 +27,11 @@ func TestOnlyUsualSystemLinksAreResolved(t *testing.T) {
 func TestOnlyNewPathsAreCreated(t *testing.T) {
 	t.Parallel()
 	root, outside := t.TempDir(), t.TempDir()
-	if err := cmp.Or(os.MkdirAll(root+"/apps/present", 0o755), os.Symlink(outside, root+"/apps/link"), os.WriteFile(root+"/apps/file", nil, 0o644)); err != nil {
-		t.Fatal(err)
-	}
+	testkit.Check(t, cmp.Or(os.MkdirAll(root+"/apps/present", 0o755), os.Symlink(outside, root+"/apps/link"), os.WriteFile(root+"/apps/file", nil, 0o644)))
 	open := func() *Creator {
 		return &Creator{Record: root + "/record", Allowed: []string{root + "/apps", root + "/absent"}, AsRoot: []string{root}}
 	}
-	if err := open().NoteMounted("/", root+"/apps/gone/data", root+"/apps/present"); err != nil {
-		t.Fatal(err)
-	}
+	testkit.Check(t, open().NoteMounted("/", root+"/apps/gone/data", root+"/apps/present"))
 	ids := IDs{os.Geteuid(), os.Getegid()}
 	if ids.UID == 0 {
 		ids = IDs{1234, 5678}

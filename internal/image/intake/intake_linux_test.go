@@ -9,6 +9,8 @@ import (
 	"path/filepath"
 	"strings"
 	"testing"
+
+	"github.com/isonomia-mesh/isonomia/internal/testkit"
 )
 
 func shell(t *testing.T, dir, script string, input io.Reader) string {
@@ -56,18 +58,14 @@ func TestASourceInUseIsRefused(t *testing.T) {
 	dir := t.TempDir()
 	shell(t, dir, "echo 1 > table", nil)
 	v, err := Source{Path: dir}.Survey(t.Context())
-	if err != nil {
-		t.Fatal(err)
-	}
+	testkit.Check(t, err)
 	shell(t, dir, "echo 2 >> table", nil)
 	var out bytes.Buffer
 	if err := v.WriteTar(t.Context(), &out); !errors.Is(err, ErrInUse) || bytes.HasSuffix(out.Bytes(), make([]byte, 1024)) {
 		t.Errorf("a changed source: %v", err)
 	}
 	f, err := os.OpenFile(filepath.Join(dir, "table"), os.O_RDWR, 0)
-	if err != nil {
-		t.Fatal(err)
-	}
+	testkit.Check(t, err)
 	defer f.Close()
 	if _, err := (Source{Path: dir}).Survey(t.Context()); !errors.Is(err, ErrInUse) || !strings.Contains(err.Error(), "has table open") {
 		t.Errorf("an idle writer: %v", err)

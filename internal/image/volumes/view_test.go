@@ -8,6 +8,7 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/isonomia-mesh/isonomia/internal/testkit"
 	"github.com/isonomia-mesh/isonomia/model/state"
 )
 
@@ -42,12 +43,8 @@ func TestNoFileVanishesUntold(t *testing.T) {
 	for _, file := range []string{"x", "p/x", "pq/x", "q/x", "p/p/x", "p/q/x", "q/p/q/x", "p/q/p/x"} {
 		dir := t.TempDir()
 		name := path.Join(dir, "v/live", file)
-		if err := os.MkdirAll(path.Dir(name), 0o755); err != nil {
-			t.Fatal(err)
-		}
-		if err := os.WriteFile(name, nil, 0o644); err != nil {
-			t.Fatal(err)
-		}
+		testkit.Check(t, os.MkdirAll(path.Dir(name), 0o755))
+		testkit.Check(t, os.WriteFile(name, nil, 0o644))
 		for range 500 {
 			c := Change{Old: randomMounts(r), New: randomMounts(r)}
 			before, after, orphans := pathsOf(file, c.Old), pathsOf(file, c.New), c.Orphans(StateDir(dir+"/db"))

@@ -7,6 +7,7 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/isonomia-mesh/isonomia/internal/testkit"
 	"github.com/isonomia-mesh/isonomia/model/state"
 )
 
@@ -64,9 +65,7 @@ func TestOrphans(t *testing.T) {
 			if err == nil && base != "" {
 				err = os.WriteFile(above+base, nil, 0o644)
 			}
-			if err != nil {
-				t.Fatal(err)
-			}
+			testkit.Check(t, err)
 		}
 		got := ""
 		for _, o := range (Change{Old: c.old, New: c.next, Mounted: []string{"used"}}).Orphans(StateDir(dir + "/db")) {

@@ -1,5 +1,5 @@
-// Package capacity tells how much memory and processor time this process and its neighbours have together: what the machine
-// has, or the lowest limit of the control groups around the process, as in a container. Limits can change, so nothing is cached.
+// Package capacity reports how much memory and CPU is available to this process and the others on its machine: the machine's total, or the lowest
+// limit of the cgroups that contain the process, as in a container. Limits can change, so nothing is cached.
 package capacity
 
 import (
@@ -13,22 +13,19 @@ import (
 	"github.com/isonomia-mesh/isonomia/internal/linux/procfile"
 )
 
-// Memory returns the memory in bytes.
+// Memory returns the machine's total memory in bytes, or the cgroup limit if that is lower.
 func Memory() int64 { return int64(Around("memory").Memory().Amount) }
 
-// Cores returns the number of processors, which is a fraction under a quota.
-func Cores() float64 { return Around("cpu").Cores().Amount }
-
-// Limit is the amount of a resource, and what sets it.
+// Limit is the available amount of a resource, and the cgroup that limits it.
 type Limit struct {
 	Amount float64
-	Group  string // the directory of a control group; "": the machine
+	Group  string // the cgroup's directory; empty if the limit is the machine's size
 }
 
 // Groups are the directories of nested control groups, the innermost first.
 type Groups []string
 
-// Around returns the visible groups around this process, in the hierarchy that has a controller.
+// Around returns the visible cgroups that contain this process, in the hierarchy that has the given controller.
 func Around(controller string) (groups Groups) {
 	dir, err := cgroup.Locate("self", controller)
 	if err != nil {
@@ -42,24 +39,26 @@ func Around(controller string) (groups Groups) {
 	return groups
 }
 
-// isKeepersRoot reports whether a group's limit is the ceiling of the services, which the proxy must not take for the machine.
+// isKeepersRoot reports whether dir is the cgroup that contains a keeper's services. Its limit is the services' memory budget, which the proxy must
+// not mistake for the machine's size.
 func isKeepersRoot(dir string) bool {
-	is, _ := filepath.Match("isonomia.????????????????", filepath.Base(dir))
+	is, _ := filepath.Match(cgroup.KeeperGlob, filepath.Base(dir))
 	return is
 }
 
-// Memory returns the lowest limit in bytes.
+// Memory returns the lowest memory limit of the groups in bytes, or the machine's memory if that is lower.
 func (g Groups) Memory() Limit {
 	var info unix.Sysinfo_t
-	_ = unix.Sysinfo(&info) // it fails only for a bad address
-	return g.lowest(float64(info.Totalram)*float64(info.Unit), memoryLimit)
+	_ = unix.Sysinfo(&info) // fails only for an invalid pointer
+	return g.lowestLimit(float64(info.Totalram)*float64(info.Unit), memoryLimit)
 }
 
-// Cores returns the lowest limit in processors.
-func (g Groups) Cores() Limit { return g.lowest(float64(runtime.NumCPU()), quota) }
+// Cores returns the lowest CPU quota of the groups in cores, or the machine's cores if that is lower.
+func (g Groups) Cores() Limit { return g.lowestLimit(float64(runtime.NumCPU()), cpuQuota) }
 
-// lowest prefers the outer of two groups with the same limit, which reaches it first.
-func (g Groups) lowest(machine float64, limitOf func(dir string) float64) Limit {
+// lowestLimit returns the lowest limit among the groups and the machine. Of two groups with the same limit it picks the outer, which reaches it
+// first.
+func (g Groups) lowestLimit(machine float64, limitOf func(dir string) float64) Limit {
 	lowest := Limit{Amount: machine}
 	for _, dir := range g {
 		amount := limitOf(dir)
@@ -71,9 +70,9 @@ func (g Groups) lowest(machine float64, limitOf func(dir string) float64) Limit 
 	return lowest
 }
 
-// memoryLimit returns 0 for none. Version 1 also tells the limits of ancestors that a container cannot see.
+// memoryLimit returns a cgroup's memory limit, or 0 if it has none. In cgroup v1 this includes the limits of ancestors that a container cannot see.
 func memoryLimit(dir string) (bytes float64) {
-	if scan(dir+"/memory.max", &bytes) {
+	if scanNumbers(dir+"/memory.max", &bytes) {
 		return bytes
 	}
 	var buf [2048]byte
@@ -81,20 +80,20 @@ func memoryLimit(dir string) (bytes float64) {
 	return float64(inherited)
 }
 
-// quota returns 0 or less for none.
-func quota(dir string) float64 {
+// cpuQuota returns a cgroup's CPU limit in cores, or 0 or less if it has none.
+func cpuQuota(dir string) float64 {
 	var allowed, period float64
-	if scan(dir+"/cpu.max", &allowed, &period) {
+	if scanNumbers(dir+"/cpu.max", &allowed, &period) {
 		return allowed / period
 	}
-	if scan(dir+"/cpu.cfs_quota_us", &allowed) && scan(dir+"/cpu.cfs_period_us", &period) {
+	if scanNumbers(dir+"/cpu.cfs_quota_us", &allowed) && scanNumbers(dir+"/cpu.cfs_period_us", &period) {
 		return allowed / period
 	}
 	return 0
 }
 
-// scan reports whether a file begins with so many numbers.
-func scan(path string, numbers ...any) bool {
+// scanNumbers parses the first numbers in a file, and reports whether it has found them all.
+func scanNumbers(path string, numbers ...any) bool {
 	var buf [64]byte
 	_, err := fmt.Sscan(string(procfile.Read(buf[:], path)), numbers...)
 	return err == nil

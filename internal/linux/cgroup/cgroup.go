@@ -1,4 +1,4 @@
-// Package cgroup finds the control groups of a process, and reads how long they have waited.
+// Package cgroup finds the Linux control groups of a process, and reads how long their tasks have stalled for CPU, memory or I/O.
 package cgroup
 
 import (
@@ -9,7 +9,16 @@ import (
 	"strings"
 )
 
-// Locate returns the directory of a process, given its pid or "self": in a controller's hierarchy of version 1, or with "" in version 2.
+// KeeperPrefix begins the name of the group below which a keeper (a node's process supervisor) runs the services.
+const KeeperPrefix = "isonomia."
+
+// KeeperGlob matches the whole name of a keeper's group.
+var KeeperGlob = KeeperPrefix + strings.Repeat("[0-9a-f]", 16)
+
+// Limits pairs each controller that can limit a service with the name that models and node attributes use for the limit.
+var Limits = []struct{ Controller, Name string }{{"cpu", "cores"}, {"memory", "memory"}, {"pids", "tasks"}}
+
+// Locate returns the cgroup directory of a process, given its pid or "self". controller selects a cgroup v1 hierarchy, and "" selects cgroup v2.
 func Locate(pid, controller string) (string, error) {
 	mounts, err := os.ReadFile("/proc/thread-self/mountinfo")
 	if err != nil {
@@ -19,15 +28,15 @@ func Locate(pid, controller string) (string, error) {
 	if err != nil {
 		return "", err
 	}
-	dir := directory(string(mounts), string(own), controller)
+	dir := findDirectory(string(mounts), string(own), controller)
 	if dir == "" {
 		return "", fmt.Errorf("no %s is mounted on this machine", map[bool]string{false: "cgroup file system with the controller " + controller, true: "cgroup v2 file system"}[controller == ""])
 	}
 	return dir, nil
 }
 
-// directory finds it from the contents of /proc/self/mountinfo and /proc/PID/cgroup; "" if there is none.
-func directory(mounts, own, controller string) string {
+// findDirectory finds a process's cgroup directory from the contents of /proc/self/mountinfo and /proc/PID/cgroup. It returns "" if there is none.
+func findDirectory(mounts, own, controller string) string {
 	path := Member(own, controller)
 	if path == "" || strings.Contains(path, "..") {
 		return ""
@@ -48,7 +57,8 @@ func directory(mounts, own, controller string) string {
 	return ""
 }
 
-// Member returns the path in a /proc/PID/cgroup: its lines are NUMBER:CONTROLLERS:PATH, and that of version 2 has number 0.
+// Member returns a controller's cgroup path from the contents of /proc/PID/cgroup. Its lines are NUMBER:CONTROLLERS:PATH, with the number 0 for
+// cgroup v2.
 func Member(cgroup, controller string) string {
 	for line := range strings.Lines(cgroup) {
 		f := strings.SplitN(strings.TrimSpace(line), ":", 3)

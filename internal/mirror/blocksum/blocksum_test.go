@@ -9,6 +9,8 @@ import (
 	"path/filepath"
 	"testing"
 	"testing/synctest"
+
+	"github.com/isonomia-mesh/isonomia/internal/testkit"
 )
 
 func TestSumFile(t *testing.T) {
@@ -16,9 +18,7 @@ func TestSumFile(t *testing.T) {
 	path := filepath.Join(t.TempDir(), "image")
 	image := make([]byte, readSize+2*BlockSize)
 	copy(image[readSize+BlockSize:], bytes.Repeat([]byte{0xff}, BlockSize))
-	if err := os.WriteFile(path, image, 0o600); err != nil {
-		t.Fatal(err)
-	}
+	testkit.Check(t, os.WriteFile(path, image, 0o600))
 	sums, err := SumFile(path, Part{Length: int64(len(image))})
 	if err != nil || sums.blocks() != len(image)/BlockSize || sums.DataBytes() != BlockSize {
 		t.Fatalf("%d blocks with %d bytes of data: %v", sums.blocks(), sums.DataBytes(), err)

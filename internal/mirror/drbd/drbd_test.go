@@ -71,9 +71,7 @@ func TestModulesThatAreNotLoadedYet(t *testing.T) {
 		t.Setenv(rootVariable, t.TempDir())
 		for file := range strings.FieldsSeq(c.files) {
 			path := rooted("/lib/modules/" + c.release + file)
-			if err := errors.Join(os.MkdirAll(filepath.Dir(path), 0o755), os.WriteFile(path, nil, 0o644)); err != nil {
-				t.Fatal(err)
-			}
+			testkit.Check(t, os.MkdirAll(filepath.Dir(path), 0o755), os.WriteFile(path, nil, 0o644))
 		}
 		if err := checkModules(c.release, true); !strings.Contains(fmt.Sprint(err), c.want) {
 			t.Errorf("%s with %q: %v", c.release, c.files, err)

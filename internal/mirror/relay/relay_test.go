@@ -33,12 +33,7 @@ func TestMain(m *testing.M) {
 	os.Exit(m.Run())
 }
 
-func must(t testing.TB, err error) {
-	t.Helper()
-	if err != nil {
-		t.Fatal(err)
-	}
-}
+var must = testkit.Check
 
 func serve(t testing.TB, each func(*net.TCPConn)) net.Listener {
 	l, err := net.Listen("tcp", "127.0.0.1:0")

@@ -9,14 +9,14 @@ import (
 	"sync"
 	"testing"
 	"time"
+
+	"github.com/isonomia-mesh/isonomia/internal/testkit"
 )
 
 func read(t *testing.T, dir string, q Query) (ids string, end Cursor) {
 	t.Helper()
 	entries, end, err := Read(dir, q)
-	if err != nil {
-		t.Fatal(err)
-	}
+	testkit.Check(t, err)
 	for _, e := range entries {
 		ids += e.ID
 	}

@@ -9,20 +9,21 @@ import (
 	"github.com/isonomia-mesh/isonomia/model/state"
 )
 
-// Local is what a node knows beyond State.
+// Local is the information about a node that Build needs and State does not have.
 type Local struct {
-	Node string // its id
-	// Ill has the keys of its instances whose health check fails.
+	Node string // the node's id
+	// Ill has the keys of the node's instances that fail their health check.
 	Ill map[string]string
-	// Hosts has the addresses of those nodes' hosts that are names.
+	// Hosts has the resolved IP addresses of the nodes that are known by a DNS name.
 	Hosts map[string][]netip.Addr
-	// Ingress is the only address on which its ingress listens; invalid = all. OtherPorts says that those are not 80 and 443.
+	// Ingress is the IP address on which the node's ingress listens; if invalid, it listens on all. OtherPorts means that its ports are not 80 and
+	// 443.
 	Ingress    netip.Addr
 	OtherPorts bool
 }
 
-// service is the instances of one service, of all generations and nodes.
-type service struct {
+// serviceInstances holds all instances of one service, across all deployment generations and nodes.
+type serviceInstances struct {
 	system, name string
 	instances    []*state.Instance
 }
@@ -33,18 +34,18 @@ type builder struct {
 	table    Table
 	previous map[Target]Route
 	used     map[RouteID]bool
-	down     []string // ids of nodes
+	down     []string // ids of the nodes that are down
 	claims   map[netip.AddrPort]claim
 	named    map[netip.Addr]bool
-	slots    map[Slot]bool // of the previous table
+	slots    map[Slot]bool // the slots that the previous table used
 	lastSlot Slot
-	networks map[string]map[string][]string // of containers, by system and service
-	members  map[string][]string            // the systems in each network
+	networks map[string]map[string][]string // the networks that containers have joined, by system and service
+	members  map[string][]string            // the systems in each container network
 
-	hasContainers bool // on this node
+	hasContainers bool // this node runs at least one container
 }
 
-// Build returns the table of a node. Routes keep the numbers that they have in the previous table.
+// Build computes a node's routing table from State. Routes keep the ids that they have in the previous table.
 func Build(s *state.State, local Local, previous Table) Table {
 	b := builder{
 		s: s.Still(), local: local, table: Table{Node: local.Node, Peers: map[string]Peer{}, LastRoute: previous.LastRoute, Draining: !s.IsMember(local.Node) || s.Nodes.At(local.Node).Draining},
@@ -62,10 +63,10 @@ func Build(s *state.State, local Local, previous Table) Table {
 		}
 	}
 	b.hasContainers = hasContainers(s, local.Node)
-	services := listening(s)
+	services := namedServices(s)
 	b.findNetworks(services)
-	for _, v := range services { // first, so that no instance takes the address of a service
-		b.named[v.address()] = true
+	for _, v := range services { // reserve the services' addresses first, so that no per-node name takes one
+		b.named[v.virtualAddress()] = true
 	}
 	for _, v := range services {
 		b.addService(v)
@@ -85,27 +86,31 @@ func Build(s *state.State, local Local, previous Table) Table {
 	return b.table
 }
 
-// listening returns the services that have names, sorted.
-func listening(s *state.State) []service {
+// namedServices returns the services that have a network name, sorted by system and name.
+func namedServices(s *state.State) []serviceInstances {
 	instances := map[[2]string][]*state.Instance{}
 	for _, r := range s.Instances.Refs("") {
-		if r = hosted(s, r); r.Spec.HasName() {
+		if r = withServerPort(s, r); r.Spec.HasName() {
 			key := [2]string{r.System, r.Service}
 			instances[key] = append(instances[key], r)
 		}
 	}
-	services := make([]service, 0, len(instances))
+	services := make([]serviceInstances, 0, len(instances))
 	for key, all := range instances {
-		services = append(services, service{key[0], key[1], all})
+		services = append(services, serviceInstances{key[0], key[1], all})
 	}
-	slices.SortFunc(services, func(a, b service) int { return cmp.Or(cmp.Compare(a.system, b.system), cmp.Compare(a.name, b.name)) })
+	slices.SortFunc(services, func(a, b serviceInstances) int {
+		return cmp.Or(cmp.Compare(a.system, b.system), cmp.Compare(a.name, b.name))
+	})
 	return services
 }
 
-func (v service) address() netip.Addr { return state.VirtualAddress(state.FullName(v.system, v.name)) }
+func (v serviceInstances) virtualAddress() netip.Addr {
+	return state.VirtualAddress(state.FullName(v.system, v.name))
+}
 
-// addService adds the names, routes and redirects of a service, and of its instances on each node.
-func (b *builder) addService(v service) {
+// addService adds the names, routes and redirects for a service as a whole, and for its instances on each node (NODE.SERVICE).
+func (b *builder) addService(v serviceInstances) {
 	short := []string{v.name}
 	for _, r := range v.instances {
 		if r.Network != nil {
@@ -113,18 +118,19 @@ func (b *builder) addService(v service) {
 		}
 	}
 	slices.Sort(short[1:])
-	whole := Name{Address: v.address(), System: v.system, Service: v.name, Full: state.FullName(v.system, v.name), Short: slices.Compact(short)}
+	whole := Name{Address: v.virtualAddress(), System: v.system, Service: v.name, Full: state.FullName(v.system, v.name), Short: slices.Compact(short)}
 	b.addName(whole, v.instances)
-	for _, here := range byNode(v.instances) {
+	for _, here := range groupByNode(v.instances) {
 		node := here[0].Node
 		label := cmp.Or(b.s.Nodes.At(node).Name, node) + "." + v.name
 		full := state.FullName(v.system, label)
-		b.addName(Name{Address: b.freeAddress(full), System: v.system, Service: v.name, Node: node, Full: full, Short: []string{label}}, here)
+		b.addName(Name{Address: b.allocateVirtualAddress(full), System: v.system, Service: v.name, Node: node, Full: full, Short: []string{label}}, here)
 	}
 }
 
-// freeAddress returns the virtual address for the name of an instance. It is in no settings, so it can yield in a collision.
-func (b *builder) freeAddress(name string) netip.Addr {
+// allocateVirtualAddress returns an unused virtual address for a per-node name. No service's settings contain that address, so it may change after a
+// hash collision.
+func (b *builder) allocateVirtualAddress(name string) netip.Addr {
 	address := state.VirtualAddress(name)
 	for b.named[address] {
 		name += "+"
@@ -151,7 +157,7 @@ func (b *builder) addName(name Name, instances []*state.Instance) {
 		b.redirect(name.Address, route, byPort[port])
 		b.addReadPort(name, route, byPort[port])
 	}
-	if containers := those(instances, isContainer); len(containers) > 0 {
+	if containers := filterInstances(instances, hasOwnNetwork); len(containers) > 0 {
 		b.addAnyPort(name, containers)
 	}
 	if b.hasContainers {
@@ -159,8 +165,9 @@ func (b *builder) addName(name Name, instances []*state.Instance) {
 	}
 }
 
-// number returns the id of a target's route. New ids count upwards, so that a connection which is under way never meets another target.
-func (b *builder) number(target Target) RouteID {
+// routeID returns the id of a target's route. New ids count upwards instead of filling gaps, so that a connection in flight never reaches a different
+// target.
+func (b *builder) routeID(target Target) RouteID {
 	if route, known := b.previous[target]; known {
 		return route.ID
 	}
@@ -171,8 +178,8 @@ func (b *builder) number(target Target) RouteID {
 	}
 }
 
-// byNode splits instances that are sorted by key, and so by node.
-func byNode(instances []*state.Instance) (groups [][]*state.Instance) {
+// groupByNode splits instances into one group per node. They must be sorted by key, which also sorts them by node.
+func groupByNode(instances []*state.Instance) (groups [][]*state.Instance) {
 	for first, i := 0, 1; i <= len(instances); i++ {
 		if i == len(instances) || instances[i].Node != instances[first].Node {
 			groups, first = append(groups, instances[first:i:i]), i
@@ -181,6 +188,6 @@ func byNode(instances []*state.Instance) (groups [][]*state.Instance) {
 	return groups
 }
 
-func those(instances []*state.Instance, keep func(*state.Instance) bool) []*state.Instance {
+func filterInstances(instances []*state.Instance, keep func(*state.Instance) bool) []*state.Instance {
 	return slices.DeleteFunc(slices.Clone(instances), func(r *state.Instance) bool { return !keep(r) })
 }

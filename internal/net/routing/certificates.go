@@ -1,26 +1,26 @@
 package routing
 
-// Certificates is what the ingress needs for HTTPS. It is stored as JSON, and has private keys.
+// Certificates is what the ingress needs for HTTPS. It is stored as JSON, and contains private keys.
 type Certificates struct {
 	Certificates []Certificate `json:"certificates,omitempty"`
 	Challenges   []Challenge   `json:"challenges,omitempty"`
-	// Lacking has the hosts for which the cluster has a certificate, and this node has none.
+	// Lacking lists the hosts whose certificate exists in the cluster but has not reached this node.
 	Lacking []string `json:"lacking,omitempty"`
 }
 
 // Certificate is a certificate chain with its key.
 type Certificate struct {
-	// Hosts are the hosts of the sites that use it, written as in Site. Other names in the certificate do not count.
+	// Hosts are the host names that use this certificate, written as in Site.Hosts. Other names in the certificate are ignored.
 	Hosts []string `json:"hosts"`
 	Chain string   `json:"chain"` // PEM, the leaf first
 	Key   string   `json:"key"`   // PEM
 }
 
-// Challenge is the answer to an HTTP-01 challenge of ACME.
+// Challenge is the response to an ACME HTTP-01 challenge.
 type Challenge struct {
 	Token  string `json:"token"`
 	Answer string `json:"answer"` // the key authorization
 }
 
-// ChallengePath is followed by a Challenge's token. The ingress answers it for every host and every client.
+// ChallengePath, followed by a Challenge's token, is the URL path of that challenge. The ingress answers it for every host and every client.
 const ChallengePath = "/.well-known/acme-challenge/"

@@ -7,57 +7,57 @@ import (
 	"github.com/isonomia-mesh/isonomia/model/state"
 )
 
-// AnyPort is the Port of a Target that stands for all undeclared ports of a container. Each connection brings its number.
+// AnyPort, as a Target's Port, stands for all undeclared ports of a container. Each connection then carries its own port number.
 const AnyPort = "*"
 
-// Every container has the same two addresses, in a network of its own.
+// Every container has its own network namespace, so all containers use the same gateway address and the same own address.
 var (
 	GatewayAddress   = netip.AddrFrom4([4]byte{172, 29, 254, 249})
 	ContainerAddress = netip.AddrFrom4([4]byte{172, 29, 254, 250})
 )
 
-// A client that comes to a front from one of these addresses first gets a line, when an instance has accepted. From
-// FirstSource it is reset at once if a container runs and does not listen; from RepeatSource it waits.
+// A client that connects to the proxy from one of these source addresses gets a confirmation line once an instance has accepted. If the container
+// runs but does not listen, a client from FirstSource is reset at once, and one from RepeatSource waits.
 var (
 	FirstSource  = netip.AddrFrom4([4]byte{127, 0, 255, 1})
 	RepeatSource = netip.AddrFrom4([4]byte{127, 0, 255, 2})
 )
 
-// Slot numbers the routes with AnyPort, from 1. The front's addresses have no room for a port, so these routes have fronts
-// of their own, where the address is 127.SLOT.PORT.PORT.
+// Slot numbers the AnyPort routes, from 1. The proxy's main listener (front) encodes only a route id in its address, so these routes get their own
+// listeners, where the address is 127.SLOT.PORT.PORT.
 type Slot int
 
-const slotsPerFront = 254
+const slotsPerListener = 254
 
-// Front returns the index of the slot's front.
-func (s Slot) Front() int { return int(s-1) / slotsPerFront }
+// Front returns the index of the proxy listener that serves this slot.
+func (s Slot) Front() int { return int(s-1) / slotsPerListener }
 
-// Address returns where connections for a port arrive at that front.
+// Address returns the loopback address that encodes this slot and a port.
 func (s Slot) Address(port uint16) netip.Addr {
-	return netip.AddrFrom4([4]byte{127, byte(1 + (s-1)%slotsPerFront), byte(port >> 8), byte(port)})
+	return netip.AddrFrom4([4]byte{127, byte(1 + (s-1)%slotsPerListener), byte(port >> 8), byte(port)})
 }
 
-// SlotAt is the inverse of Front and Address.
+// SlotAt decodes the slot and port from a listener's index and a connection's local address. It is the inverse of Front and Address.
 func SlotAt(front int, at netip.Addr) (_ Slot, port uint16, ok bool) {
 	b := at.As16()
-	slot, port := Slot(front*slotsPerFront+int(b[13])), uint16(b[14])<<8|uint16(b[15])
+	slot, port := Slot(front*slotsPerListener+int(b[13])), uint16(b[14])<<8|uint16(b[15])
 	return slot, port, b[13] != 0 && port != 0 && slot.Address(port) == at.Unmap()
 }
 
-// isContainer is false for a container on the host network, whose ports are reached like those of a process.
-func isContainer(r *state.Instance) bool { return r.Spec.Launch.Container.HasGateway() }
+// hasOwnNetwork reports whether r is a container with its own network. A container on the host network is reached like a plain process.
+func hasOwnNetwork(r *state.Instance) bool { return r.Spec.Launch.Container.HasGateway() }
 
-// addAnyPort leads the undeclared ports of a name to its containers.
+// addAnyPort adds the route that forwards all undeclared ports of a service name to its containers.
 func (b *builder) addAnyPort(name Name, containers []*state.Instance) {
 	route := b.route(Target{System: name.System, Service: name.Service, Port: AnyPort, Node: name.Node}, containers)
-	route.Systems, route.Slot = append(Systems{name.System}, b.neighbours(name.System, name.Service)...), b.slot(route.Target)
+	route.Systems, route.Slot = append(Systems{name.System}, b.neighbours(name.System, name.Service)...), b.allocateSlot(route.Target)
 	for _, r := range containers {
 		known := slices.ContainsFunc(route.Upstreams, func(u Upstream) bool { return u.Node == r.Node })
-		if !known && startsAlone(r, containers) && !slices.Contains(route.Fenced, r.Node) {
+		if !known && isStartingWithoutPredecessor(r, containers) && !slices.Contains(route.Fenced, r.Node) {
 			route.Upstreams = append(route.Upstreams, Upstream{Node: r.Node, Distance: b.distance(r.Node), LastResort: true})
 		}
 	}
-	here, best := those(containers, func(r *state.Instance) bool { return r.Node == b.local.Node }), absent
+	here, best := filterInstances(containers, func(r *state.Instance) bool { return r.Node == b.local.Node }), absent
 	for _, r := range here {
 		best = min(best, b.fitness(r))
 	}
@@ -74,8 +74,8 @@ func (b *builder) addAnyPort(name Name, containers []*state.Instance) {
 	b.claim(redirect, name.Address, 0, 0)
 }
 
-// slot returns the slot that a target had, or the first that the previous table did not use.
-func (b *builder) slot(target Target) Slot {
+// allocateSlot returns the slot that target had in the previous table, or else the next slot that the previous table did not use.
+func (b *builder) allocateSlot(target Target) Slot {
 	if slot := b.previous[target].Slot; slot != 0 {
 		return slot
 	}
@@ -85,7 +85,8 @@ func (b *builder) slot(target Target) Slot {
 	return b.lastSlot
 }
 
-// startsAlone reports whether a container is starting, and takes the place of no other. Its health may depend on its clients.
-func startsAlone(r *state.Instance, all []*state.Instance) bool {
+// isStartingWithoutPredecessor reports whether a container is starting and replaces no older one. It must be reachable already, because its health
+// may depend on its clients.
+func isStartingWithoutPredecessor(r *state.Instance, all []*state.Instance) bool {
 	return r.Phase == state.Starting && !slices.ContainsFunc(all, func(other *state.Instance) bool { return other.Obsolete })
 }

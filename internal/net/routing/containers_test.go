@@ -9,7 +9,7 @@ import (
 
 func TestSlotsCarryThePort(t *testing.T) {
 	t.Parallel()
-	for _, slot := range []Slot{1, slotsPerFront, slotsPerFront + 1, 5000} {
+	for _, slot := range []Slot{1, slotsPerListener, slotsPerListener + 1, 5000} {
 		for _, port := range []uint16{1, 5432, 65535} {
 			if s, p, ok := SlotAt(slot.Front(), slot.Address(port)); !ok || s != slot || p != port {
 				t.Errorf("slot %d, port %d: %d, %d, %v", slot, port, s, p, ok)
@@ -23,12 +23,12 @@ func TestSlotsCarryThePort(t *testing.T) {
 
 func TestContainersWithoutACommonNetworkAreApart(t *testing.T) {
 	t.Parallel()
-	of := func(name string, container bool, networks ...string) service {
+	of := func(name string, container bool, networks ...string) serviceInstances {
 		r := &state.Instance{}
 		r.System, r.Service, r.Spec.Launch.Container.Enabled, r.Network = "shop", name, container, &state.Network{Networks: networks}
-		return service{r.System, name, []*state.Instance{r}}
+		return serviceInstances{r.System, name, []*state.Instance{r}}
 	}
-	all := []service{of("db", true, "back"), of("api", true, "back", "default"), of("web", true), of("process", false)}
+	all := []serviceInstances{of("db", true, "back"), of("api", true, "back", "default"), of("web", true), of("process", false)}
 	var b builder
 	b.findNetworks(all)
 	for i, want := range [][]string{{"web.shop.internal"}, nil, {"db.shop.internal"}, nil} {
@@ -41,11 +41,11 @@ func TestContainersWithoutACommonNetworkAreApart(t *testing.T) {
 func TestNeighboursTakeNoName(t *testing.T) {
 	t.Parallel()
 	var b builder
-	var all []service
+	var all []serviceInstances
 	for _, system := range []string{"blog", "front", "shop"} {
 		r := &state.Instance{}
 		r.System, r.Spec.Launch.Container.Enabled, r.Network = system, true, &state.Network{Shared: []string{"proxy"}}
-		all = append(all, service{system, "web", []*state.Instance{r}})
+		all = append(all, serviceInstances{system, "web", []*state.Instance{r}})
 		b.table.Names = append(b.table.Names, Name{System: system, Service: "web", Short: []string{"web", system, system + ".org"}})
 	}
 	b.findNetworks(all)

@@ -6,16 +6,16 @@ import (
 	"time"
 )
 
-// Dialer is what the ingress needs of the proxy to reach services.
+// Dialer is the interface through which the ingress reaches services.
 type Dialer interface {
-	// Route returns the present route of a target, and a channel that is closed when the table changes.
+	// Route returns the current route of a target, and a channel that is closed when the routing table changes.
 	Route(Target) (route Route, known bool, changed <-chan struct{})
 	// DialUpstream connects to one upstream, on this node or through the proxy of another. After an error no instance has seen the
 	// connection, so another upstream may be tried.
 	DialUpstream(ctx context.Context, target Target, upstream Upstream) (net.Conn, error)
-	// Entrance is Table.Entrance with the present table and ways. It does not wait for a silent node.
+	// Entrance calls Table.Entrance with the current table and the known reachability of other nodes. It does not wait for an unresponsive node.
 	Entrance(ctx context.Context, sites []Site) Entrance
 }
 
-// PoolAge is how long the ingress sends new requests over a connection to a service. An instance that is about to stop must wait longer.
+// PoolAge is how long the ingress reuses a connection to a service for new requests. An instance that is about to stop must wait longer than this.
 const PoolAge = 2 * time.Second

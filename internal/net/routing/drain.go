@@ -7,21 +7,21 @@ import (
 	"github.com/isonomia-mesh/isonomia/model/state"
 )
 
-// IngressDrain returns how long an instance that is about to stop must be able to finish the requests of an ingress; 0 if it gets none.
+// IngressDrain returns how long a stopping instance must keep running to finish requests from an ingress, or 0 if it gets no such requests.
 func IngressDrain(s *state.State, r state.Instance) time.Duration {
 	ingresses, siblings := s.Systems.At(r.System).AllIngresses(), s.ServiceInstances(r.System, r.Service)
-	// State forgets where an ingress has led before, so any service that leaves the system may have had its requests.
+	// State does not remember an ingress's earlier backends, so any service that is being removed may have received its requests.
 	removed := !slices.ContainsFunc(siblings, func(other state.Instance) bool { return !other.Obsolete })
 	switch {
 	case len(ingresses) == 0 || r.Update == nil || !removed && !IsPublished(s, r.System, r.Service):
 		return 0
 	case removed || slices.ContainsFunc(siblings, func(other state.Instance) bool { return other.Node != r.Node && other.Answers() }):
 		return r.Update.Drain
-	case !r.Obsolete: // its route may stay as it is, and then pools go on sending
-		return min(r.Update.Drain, PoolAge+loneDrain)
+	case !r.Obsolete: // the route may stay unchanged, and then pooled connections keep sending for PoolAge
+		return min(r.Update.Drain, PoolAge+soleInstanceDrain)
 	}
-	return min(r.Update.Drain, loneDrain)
+	return min(r.Update.Drain, soleInstanceDrain)
 }
 
-// loneDrain is short, because new requests wait meanwhile.
-const loneDrain = 2 * PoolAge
+// soleInstanceDrain is the drain time of a service's only instance. It is short, because new requests wait meanwhile.
+const soleInstanceDrain = 2 * PoolAge

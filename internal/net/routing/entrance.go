@@ -8,21 +8,21 @@ import (
 	"github.com/isonomia-mesh/isonomia/model/state"
 )
 
-// HealthPath tells a balancer whether to send visitors to a node.
+// HealthPath is the URL path at which a load balancer can check whether to send clients to a node.
 const HealthPath = "/.well-known/isonomia/health"
 
-// Entrance says whether visitors should come through a node. The values are the answers of the health path.
+// Entrance says whether outside clients should connect through a node. Its values are the response bodies at HealthPath.
 type Entrance string
 
-// The states of an Entrance. Unhindered words further ones.
+// The fixed values of Entrance. Unhindered builds further values from obstacles.
 const (
 	EntranceOpen    Entrance = "ok"
 	EntranceDrained Entrance = "this node is drained"
 	EntranceCutOff  Entrance = "this node does not reach the instances"
 )
 
-// Unhindered returns the sites that a node with these obstacles can serve: under host or, if that is "", under any of their hosts.
-// If there is none, it says why.
+// Unhindered returns the sites that a node can serve despite its obstacles, for the given host name, or for any of their names if host is empty. If
+// no site is left, verdict says why.
 func Unhindered(sites []Site, host string, obstacles []state.Obstacle) (open []Site, verdict Entrance) {
 	verdict = EntranceOpen
 	for _, site := range sites {
@@ -30,9 +30,9 @@ func Unhindered(sites []Site, host string, obstacles []state.Obstacle) (open []S
 			if host != "" && name != host {
 				return false
 			}
-			o, hindered := site.host(name).Obstacle(obstacles)
+			o, hindered := site.servingHost(name).Obstacle(obstacles)
 			if hindered {
-				port, _, _ := strings.Cut(o.Detail, ":") // the rest is not for strangers
+				port, _, _ := strings.Cut(o.Detail, ":") // the rest of the detail must not be shown to the public
 				verdict = Entrance("this node " + serving.Describe(state.Obstacle{Kind: o.Kind, Detail: port}))
 			}
 			return !hindered
@@ -46,11 +46,11 @@ func Unhindered(sites []Site, host string, obstacles []state.Obstacle) (open []S
 	return open, verdict
 }
 
-func (s Site) host(name string) serving.Host {
+func (s Site) servingHost(name string) serving.Host {
 	return serving.Host{Name: name, Ingress: s.Hosts[0], Plain: s.TLS == state.TLSOff || s.Plain[name] != ""}
 }
 
-// KeyObstacles returns the obstacles of a node that lacks the certificates of some hosts.
+// KeyObstacles returns one obstacle for each host whose certificate key the node lacks.
 func KeyObstacles(hosts []string) (obstacles []state.Obstacle) {
 	for _, host := range hosts {
 		obstacles = append(obstacles, state.Obstacle{Kind: state.ObstacleKey, Host: host})
@@ -58,20 +58,20 @@ func KeyObstacles(hosts []string) (obstacles []state.Obstacle) {
 	return obstacles
 }
 
-// Entrance judges this node as the way into some sites. One site that it can serve is enough. A service that runs nowhere does not
-// count against it, since no other node would do better. reachesAny is asked about the ids of other nodes.
+// Entrance decides whether clients of the given sites should use this node. One site that the node can serve is enough. A service that runs nowhere
+// is ignored, because no other node would do better. reachesAny reports whether any of the given node ids is reachable.
 func (t Table) Entrance(sites []Site, reachesAny func(nodes []string) bool) Entrance {
-	verdict := t.reach(sites, reachesAny)
-	if verdict == EntranceOpen && t.Draining { // it still serves those who come
+	verdict := t.checkBackendsReachable(sites, reachesAny)
+	if verdict == EntranceOpen && t.Draining { // a draining node still serves the clients that come
 		return EntranceDrained
 	}
 	return verdict
 }
 
-func (t Table) reach(sites []Site, reachesAny func(nodes []string) bool) Entrance {
+func (t Table) checkBackendsReachable(sites []Site, reachesAny func(nodes []string) bool) Entrance {
 	verdict := EntranceOpen
 	for _, site := range sites {
-		needed := t.nodesOfPaths(site)
+		needed := t.backendNodesPerPath(site)
 		if slices.ContainsFunc(needed, func(nodes []string) bool { return !slices.Contains(nodes, t.Node) && !reachesAny(nodes) }) {
 			verdict = EntranceCutOff
 		} else if len(needed) > 0 {
@@ -81,8 +81,8 @@ func (t Table) reach(sites []Site, reachesAny func(nodes []string) bool) Entranc
 	return verdict
 }
 
-// nodesOfPaths returns, for each path that has instances, their nodes that are not down.
-func (t Table) nodesOfPaths(site Site) (all [][]string) {
+// backendNodesPerPath returns, for each of the site's paths that has instances, the nodes of those instances that are not down.
+func (t Table) backendNodesPerPath(site Site) (all [][]string) {
 	if site.Maintenance {
 		return nil
 	}

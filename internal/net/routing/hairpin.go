@@ -9,10 +9,11 @@ import (
 	"github.com/isonomia-mesh/isonomia/model/state"
 )
 
-// AllNames returns what the hosts files and the resolver know.
+// AllNames returns the names for the hosts files and the DNS resolver: service names, and public host names that resolve locally (hairpins).
 func (t Table) AllNames() []Name { return slices.Concat(t.Names, t.Hairpins) }
 
-// addHairpins gives a host only to its own system. A model can claim any host, so others must not go by that.
+// addHairpins makes a system's public host names resolve directly to a node. Only that system sees them, because a deployment can claim any host
+// name.
 func (b *builder) addHairpins() {
 	for system, sys := range b.s.Systems.Refs("") {
 		for _, in := range sys.Ingresses() {
@@ -20,7 +21,7 @@ func (b *builder) addHairpins() {
 			if len(hosts) == 0 {
 				continue
 			}
-			if address, ok := b.nearestEntrance(system, in); ok {
+			if address, ok := b.nearestIngressAddress(system, in); ok {
 				for _, host := range hosts {
 					b.table.Hairpins = append(b.table.Hairpins, Name{Address: address, System: system, Short: []string{host}})
 				}
@@ -45,8 +46,8 @@ func (b *builder) needsHairpin(in state.Ingress, host string) bool {
 	return !arrival.IsZero() && len(in.TrustedProxies) == 0
 }
 
-// nearestEntrance returns an IPv4 address at which an ingress answers on the usual ports: this node's, or else another's.
-func (b *builder) nearestEntrance(system string, in state.Ingress) (netip.Addr, bool) {
+// nearestIngressAddress returns an IPv4 address at which the ingress listens on ports 80 and 443, preferring this node's own.
+func (b *builder) nearestIngressAddress(system string, in state.Ingress) (netip.Addr, bool) {
 	var own, others []netip.Addr
 	for id, n := range b.s.Nodes.Refs("") {
 		report := b.s.Entrances.At(id)
@@ -65,7 +66,7 @@ func (b *builder) nearestEntrance(system string, in state.Ingress) (netip.Addr, 
 		}
 	}
 	for _, a := range slices.Concat(own, others) {
-		if a.Is4() && a.IsGlobalUnicast() { // containers reach no others
+		if a.Is4() && a.IsGlobalUnicast() { // containers cannot reach loopback or IPv6 addresses
 			return a, true
 		}
 	}

@@ -8,9 +8,9 @@ import (
 	"github.com/isonomia-mesh/isonomia/model/types"
 )
 
-// hosted gives a database inside a server service the port of that server, and so a route of its own. The server's route
-// would not do: in a move the new server runs before the database is there.
-func hosted(s *state.State, r *state.Instance) *state.Instance {
+// withServerPort gives a database inside a server service that server's port, so that the database gets its own route. The server's route is not
+// enough: during a move, the new server runs before the database has arrived.
+func withServerPort(s *state.State, r *state.Instance) *state.Instance {
 	if r.Guest == "" {
 		return r
 	}
@@ -19,8 +19,8 @@ func hosted(s *state.State, r *state.Instance) *state.Instance {
 	return &seen
 }
 
-// usualPort returns the port that the clients of a database try by default; 0 for other types.
-func usualPort(r *state.Instance) int {
+// defaultDatabasePort returns the port that clients of a database type use by default, or 0 for other service types.
+func defaultDatabasePort(r *state.Instance) int {
 	port, _ := strconv.Atoi(types.Of(r.Spec.Type).Port(nil))
 	return port
 }

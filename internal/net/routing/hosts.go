@@ -9,18 +9,18 @@ import (
 	"github.com/isonomia-mesh/isonomia/model/types"
 )
 
-// NodeTagBit is the highest bit of every NodeTag.
+// NodeTagBit is set in every NodeTag, and is its highest bit.
 const NodeTagBit = 1 << 29
 
-// NodeTag is the SO_PRIORITY of a socket that connects to an instance for a service of the node with that id. The kernel then
-// shows the instance that node's host as its client.
+// NodeTag returns the SO_PRIORITY value that marks a connection to an instance as coming from a service on the given node. The kernel then shows the
+// instance that node's IP address as the client address.
 func NodeTag(id string) uint32 { return NodeTagBit | crc32.ChecksumIEEE([]byte(id))%NodeTagBit }
 
-// OwnTag is the SO_PRIORITY of the agent's and the proxy's other connections to instances. Like a NodeTag it opens the ports that
-// admit only services, and a program needs privileges to set it.
+// OwnTag is the SO_PRIORITY of all other connections from the agent and the proxy to instances. Like a NodeTag, it gives access to ports that admit
+// only services. Setting it requires privileges.
 const OwnTag = NodeTagBit
 
-// addHosts fills Table.Hosts. It leaves out loopback addresses, which servers may trust.
+// addHosts fills Table.Hosts with the nodes' IP addresses. It omits loopback addresses, which servers may trust.
 func (b *builder) addHosts() {
 	if len(b.table.Routes) == 0 {
 		return
@@ -37,7 +37,7 @@ func (b *builder) addHosts() {
 	}
 }
 
-// addPublished fills Peer.Published. A node with a private and a public address connects to public addresses from the public one.
+// addPublished fills Peer.Published, because a node with a private and a public IP address uses the public one when it connects to a public address.
 func (b *builder) addPublished() {
 	for _, arrival := range b.s.Arrivals.All() {
 		for _, text := range state.SortedKeys(arrival.Nodes) {
@@ -51,8 +51,8 @@ func (b *builder) addPublished() {
 	}
 }
 
-// seesClients reports whether the kernel can show an instance the hosts of the clients that come through the proxy. Others would
-// take them for local ones, so their public addresses are not redirected.
-func (b *builder) seesClients(r *state.Instance) bool {
+// seesClientAddresses reports whether the kernel can show an instance the real addresses of proxied clients. An instance that cannot see them would
+// take all clients for local, so its public addresses are not redirected.
+func (b *builder) seesClientAddresses(r *state.Instance) bool {
 	return b.s.Nodes.At(r.Node).Redirects() && r.Spec.Type != types.SystemdUnit
 }

@@ -7,25 +7,25 @@ import (
 	"github.com/isonomia-mesh/isonomia/model/state"
 )
 
-// SyncTarget leads to the syncer of a system's mirror. It has no route, so only proxies reach it.
+// SyncTarget returns the target of the process that flushes a system's mirrored disk. It has no route, so only proxies can reach it.
 func SyncTarget(system string) Target {
 	return Target{System: system, Service: state.MirrorService, Port: ":sync"}
 }
 
-// Write is a request that may have written to the mirror of a system.
+// Write describes an HTTP request that may have written to a system's mirrored disk.
 type Write struct {
 	System string
-	Sent   time.Time // no instance had it earlier
-	Node   string    // that had the mirror then; "" = none
+	Sent   time.Time // no instance received the request before this time
+	Node   string    // the node that had the mirrored disk at that time; empty if none had
 }
 
-// Mirrors is what the ingress needs of the proxy for mirrored systems.
+// Mirrors is the interface through which the ingress waits for mirrored disks.
 type Mirrors interface {
-	// Mirror looks a system up in Table.Mirrors.
+	// Mirror reports whether a system's data is on a mirrored disk, and which node has that disk (see Table.Mirrors).
 	Mirror(system string) (node string, mirrored bool)
-	// AwaitSync returns nil once all that the request has written so far is synced.
+	// AwaitSync returns nil once everything that the request has written so far is synced to the mirrored disk.
 	AwaitSync(ctx context.Context, w Write) error
-	// LastHeld returns when the mirror last held writes; long ago if it has not, or does not answer.
+	// LastHeld returns when the mirrored disk last blocked writes. The time is long ago if it never has, or if its node does not answer.
 	LastHeld(ctx context.Context, system string) time.Time
 }
 
@@ -49,7 +49,7 @@ func (b *builder) addMirrors() {
 	}
 }
 
-// mirrorInUse is false until a state has arrived on the disk, and for a disk that only keeps the data of removed services.
+// mirrorInUse reports whether the mirrored disk holds the data of a service that still has instances.
 func mirrorInUse(s *state.State, system string) bool {
 	for _, component := range s.Carried(state.MirrorKey(system)) {
 		if _, service, _ := state.SplitCustodyKey(component); len(s.ServiceInstances(system, service)) > 0 {
@@ -59,5 +59,5 @@ func mirrorInUse(s *state.State, system string) bool {
 	return false
 }
 
-// IsEmpty reports whether the table gives a proxy nothing to do.
+// IsEmpty reports whether the node needs no proxy: it has no routes and takes part in no mirrored disk.
 func (t Table) IsEmpty() bool { return len(t.Routes) == 0 && !t.HasMirror }

@@ -5,10 +5,10 @@ import (
 	"strings"
 )
 
-// loopbackNames mean the machine itself, whatever a service is called.
+// loopbackNames always mean the local machine, even if a service has the same name.
 var loopbackNames = []string{"localhost", "localhost.localdomain", "ip6-localhost", "ip6-loopback"}
 
-// In returns what the services of a system call the address, in lower case and the full name first.
+// In returns the names under which the services of system can resolve this address, in lower case and with the full name first.
 func (n Name) In(system string) []string {
 	const maxLength = 253
 	names := []string{strings.ToLower(n.Full)}

@@ -8,10 +8,10 @@ import (
 )
 
 // findNetworks notes the networks of containers. During a deployment those of both versions count.
-func (b *builder) findNetworks(services []service) {
+func (b *builder) findNetworks(services []serviceInstances) {
 	b.networks, b.members = map[string]map[string][]string{}, map[string][]string{}
 	for _, v := range services {
-		containers := those(v.instances, func(r *state.Instance) bool { return r.HasNetworks() && (!r.Obsolete || r.Phase.Alive()) })
+		containers := filterInstances(v.instances, func(r *state.Instance) bool { return r.HasNetworks() && (!r.Obsolete || r.Phase.Alive()) })
 		for _, r := range containers {
 			if b.networks[v.system] == nil {
 				b.networks[v.system] = map[string][]string{}
@@ -21,7 +21,7 @@ func (b *builder) findNetworks(services []service) {
 				b.members[name] = withName(b.members[name], v.system)
 			}
 		}
-		here := those(containers, func(r *state.Instance) bool { return r.Node == b.local.Node })
+		here := filterInstances(containers, func(r *state.Instance) bool { return r.Node == b.local.Node })
 		if len(here) > 0 && !slices.ContainsFunc(here, func(r *state.Instance) bool { return !r.IsInternal() }) {
 			b.table.Internal = append(b.table.Internal, state.FullName(v.system, v.name))
 		}

@@ -13,13 +13,13 @@ func KeepPlain(sites, previous []Site, secure func(host string) bool) {
 	plain := map[owned]bool{}
 	for _, site := range previous {
 		for _, host := range site.Hosts {
-			plain[owned{site.System, host}] = site.host(host).Plain
+			plain[owned{site.System, host}] = site.servingHost(host).Plain
 		}
 	}
 	for i := range sites {
 		site := &sites[i]
 		for _, host := range site.Hosts {
-			if plain[owned{site.System, host}] && !site.host(host).Plain && !secure(host) {
+			if plain[owned{site.System, host}] && !site.servingHost(host).Plain && !secure(host) {
 				site.setPlain(host, state.PlainPublic) // the passwords may be new
 			}
 		}

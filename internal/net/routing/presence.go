@@ -24,7 +24,7 @@ func (b *builder) addPresence(name Name, instances []*state.Instance, routes []R
 	p := Presence{Address: name.Address}
 	for _, r := range instances {
 		switch {
-		case r.Node == b.local.Node && isContainer(r):
+		case r.Node == b.local.Node && hasOwnNetwork(r):
 			p.Containers = append(p.Containers, r.Key)
 		case r.Phase == state.Starting || r.Answers():
 			p.Nodes = withName(p.Nodes, r.Node)
@@ -57,7 +57,7 @@ func (t Table) LivePresences() []Presence {
 // hasContainers reports whether a node has a container among its instances.
 func hasContainers(s *state.State, node string) bool {
 	for _, r := range s.Instances.Refs(node + "/") {
-		if isContainer(r) {
+		if hasOwnNetwork(r) {
 			return true
 		}
 	}

@@ -53,11 +53,11 @@ func (b *builder) redirect(virtual netip.Addr, route Route, instances []*state.I
 			b.claim(redirect, virtual, r.Spec.VirtualPorts()[route.Port], by+isVirtualPort)
 			b.claim(redirect, virtual, r.Spec.Ports[route.Port], by)
 		}
-		if r.Guest != "" && usualPort(r) != 0 { // the real address is its server's
-			b.claim(redirect, virtual, usualPort(r), by)
+		if r.Guest != "" && defaultDatabasePort(r) != 0 { // the real address is its server's
+			b.claim(redirect, virtual, defaultDatabasePort(r), by)
 			continue
 		}
-		if route.Node == "" || b.s.Version < state.NetworkVersion || !b.seesClients(r) && !r.Closes(route.Port) {
+		if route.Node == "" || b.s.Version < state.NetworkVersion || !b.seesClientAddresses(r) && !r.Closes(route.Port) {
 			continue
 		}
 		for _, host := range b.addresses(b.s.AnnouncedHost(r.InstanceSpec)) {
@@ -72,7 +72,7 @@ func (b *builder) redirect(virtual netip.Addr, route Route, instances []*state.I
 
 // sharesNumber reports whether the address of a container's port leads one protocol to another service.
 func (b *builder) sharesNumber(r *state.Instance, port string) bool {
-	return isContainer(r) && r.Spec.Scopes[port] == state.PortFixed && len(b.s.NumberHolders("ports", r.Spec.Ports[port], r.Node)) > 1
+	return hasOwnNetwork(r) && r.Spec.Scopes[port] == state.PortFixed && len(b.s.NumberHolders("ports", r.Spec.Ports[port], r.Node)) > 1
 }
 
 // staysHere reports whether connections may go past the proxy. Those for an instance which leaves the node may not: its address
@@ -81,7 +81,7 @@ func (b *builder) staysHere(route Route, instances []*state.Instance) bool {
 	if len(route.Upstreams) == 0 || route.Upstreams[0].Node != b.local.Node {
 		return false
 	}
-	here := those(instances, func(r *state.Instance) bool { return r.Node == b.local.Node })
+	here := filterInstances(instances, func(r *state.Instance) bool { return r.Node == b.local.Node })
 	holds := len(route.Upstreams) == 1 && !slices.ContainsFunc(here, isReplicated) // such a server binds its port itself
 	return route.Node != "" || !leave(here) && (!route.Upstreams[0].LastResort || holds)
 }
@@ -134,9 +134,9 @@ func (b *builder) closePorts() {
 // admitted returns who may connect to a port that several instances have. Those that run decide, so a deployment which fails
 // shuts out no client. While none runs, the wanted ones do.
 func (b *builder) admitted(instances []*state.Instance, port func(*state.Instance) string) Systems {
-	deciding := those(instances, func(r *state.Instance) bool { return r.Phase.Alive() })
+	deciding := filterInstances(instances, func(r *state.Instance) bool { return r.Phase.Alive() })
 	if len(deciding) == 0 && !leave(instances) {
-		deciding = those(instances, func(r *state.Instance) bool { return !r.Obsolete })
+		deciding = filterInstances(instances, func(r *state.Instance) bool { return !r.Obsolete })
 	} else if len(deciding) == 0 {
 		deciding = instances
 	}

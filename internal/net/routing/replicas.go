@@ -49,7 +49,7 @@ func (b *builder) carrierFitness(r *state.Instance) fitness {
 // primaryOf returns the only node that may serve a replicated service; "" for other services, and while the data move.
 // It changes with the promotion itself, before any instance does.
 func (b *builder) primaryOf(instances []*state.Instance) string {
-	if len(those(instances, isReplicated)) != len(instances) {
+	if len(filterInstances(instances, isReplicated)) != len(instances) {
 		return ""
 	}
 	node := b.s.Custody.At(instances[0].CustodyKey()).Node
@@ -62,12 +62,12 @@ func (b *builder) primaryOf(instances []*state.Instance) string {
 // addReadPort leads a second port of a replicated service to the replicas that are in sync. The primary is its last resort.
 // It always goes through the proxy, which tries the next upstream if a standby has ended.
 func (b *builder) addReadPort(name Name, write Route, instances []*state.Instance) {
-	if instances = those(instances, hasReadPort); name.Node != "" || len(instances) == 0 {
+	if instances = filterInstances(instances, hasReadPort); name.Node != "" || len(instances) == 0 {
 		return
 	}
 	read := Route{Target: write.Target, Expected: write.Expected, Systems: write.Systems}
 	read.Port += readSuffix
-	read.ID = b.number(read.Target)
+	read.ID = b.routeID(read.Target)
 	best := slices.MinFunc(instances, func(x, y *state.Instance) int { return cmp.Compare(b.fitness(x), b.fitness(y)) })
 	all := b.s.Replication.At(best.DataKey())
 	for _, replica := range all.Replicas {

@@ -47,17 +47,17 @@ func (b *builder) ownFitness(r *state.Instance) fitness {
 // route returns the route to the given instances, which all have the target's port.
 func (b *builder) route(target Target, instances []*state.Instance) Route {
 	port := state.Reservation{System: target.System, Service: target.Service, Name: target.Port}
-	route := Route{ID: b.number(target), Target: target, Fenced: b.fenced(target, instances)}
+	route := Route{ID: b.routeID(target), Target: target, Fenced: b.fenced(target, instances)}
 	route.Systems = b.admitted(instances, func(*state.Instance) string { return target.Port })
 	// The port of one node refuses connections where it would without the proxy.
 	route.Expected = reconcile.Expected(b.s, port) &&
 		(target.Node == "" || slices.ContainsFunc(instances, func(r *state.Instance) bool { return r.Spec.Floating && !r.Obsolete }))
 	route.Vacant = target.Node != "" && !route.Expected && !slices.ContainsFunc(instances, func(r *state.Instance) bool { return mayAnswer(r, target.Port) })
 	staysAwakeAlone := func(r *state.Instance) bool { return r.Exclusive && r.OnDemand == nil } // only a held client wakes a service
-	route.Exclusive = len(b.table.Peers) > 0 && len(those(instances, staysAwakeAlone)) == len(instances) && IsPublished(b.s, target.System, target.Service)
+	route.Exclusive = len(b.table.Peers) > 0 && len(filterInstances(instances, staysAwakeAlone)) == len(instances) && IsPublished(b.s, target.System, target.Service)
 	replaced := slices.ContainsFunc(instances, func(r *state.Instance) bool { return b.fitness(r) == fit })
 	primary := b.primaryOf(instances)
-	for _, here := range byNode(instances) {
+	for _, here := range groupByNode(instances) {
 		best := slices.MinFunc(reconcile.Reachable(b.s, here), func(x, y *state.Instance) int { return cmp.Compare(b.fitness(x), b.fitness(y)) })
 		fitness := b.fitness(best)
 		if fitness == absent && target.Node == "" || slices.Contains(route.Fenced, best.Node) || primary != "" && best.Node != primary {
@@ -82,7 +82,7 @@ func (b *builder) addRelay(route *Route, to *state.Instance) {
 	if b.answersHere(to, route.Port) && reconcile.Relays(b.s, b.local.Node, port) {
 		route.Shared = port.Number
 		// Such connections pass by the instance's address, which would take a service on demand for idle.
-		route.ShowsVisitors = port.Scope == state.PortFixed && isContainer(to) && to.OnDemand == nil
+		route.ShowsVisitors = port.Scope == state.PortFixed && hasOwnNetwork(to) && to.OnDemand == nil
 	}
 }
 

@@ -10,15 +10,15 @@ import (
 	"time"
 
 	"golang.org/x/sys/unix"
+
+	"github.com/isonomia-mesh/isonomia/internal/testkit"
 )
 
 func TestACrowdPassesASmallBacklog(t *testing.T) {
 	t.Parallel()
 	const backlog, crowd = 9, 50 // that of busybox httpd
 	l, err := net.ListenTCP("tcp", &net.TCPAddr{IP: net.IPv4(127, 0, 0, 1)})
-	if err != nil {
-		t.Fatal(err)
-	}
+	testkit.Check(t, err)
 	var server, clients sync.WaitGroup
 	defer server.Wait()
 	defer l.Close()

@@ -6,6 +6,8 @@ import (
 	"os/exec"
 	"path/filepath"
 	"testing"
+
+	"github.com/isonomia-mesh/isonomia/internal/testkit"
 )
 
 // TestMain plays a program that connects to a socket and stays until its input ends.
@@ -24,23 +26,15 @@ func TestPeerIsKnownByItsDescent(t *testing.T) {
 	t.Parallel()
 	path := filepath.Join(t.TempDir(), "s")
 	l, err := net.ListenUnix("unix", &net.UnixAddr{Name: path, Net: "unix"})
-	if err != nil {
-		t.Fatal(err)
-	}
+	testkit.Check(t, err)
 	defer l.Close()
 	cmd := exec.Command(os.Args[0])
 	cmd.Env = append(os.Environ(), "UNIXNET_CONNECT="+path)
 	in, err := cmd.StdinPipe()
-	if err != nil {
-		t.Fatal(err)
-	}
-	if err := cmd.Start(); err != nil {
-		t.Fatal(err)
-	}
+	testkit.Check(t, err)
+	testkit.Check(t, cmd.Start())
 	c, err := l.AcceptUnix()
-	if err != nil {
-		t.Fatal(err)
-	}
+	testkit.Check(t, err)
 	defer c.Close()
 	p, err := PeerOf(c)
 	if err != nil || p.PID != cmd.Process.Pid || p.UID != os.Geteuid() {
@@ -54,9 +48,7 @@ func TestPeerIsKnownByItsDescent(t *testing.T) {
 		t.Errorf("below itself: %v, %v", below, err)
 	}
 	in.Close()
-	if err := cmd.Wait(); err != nil {
-		t.Fatal(err)
-	}
+	testkit.Check(t, cmd.Wait())
 	if below, err := p.Below(os.Getpid()); err == nil {
 		t.Errorf("of a process that has ended something is known: %v", below)
 	}

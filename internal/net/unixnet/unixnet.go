@@ -15,9 +15,9 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// Release closes a listener; its port is free when Release returns. A child between fork and exec has a copy of every
-// descriptor, and would keep the socket listening. So Release waits for such children with ForkLock. That lock does not
-// cover children in a new user namespace, so Release also shuts the socket down first.
+// Release closes a listener, and guarantees that its port is free on return. A child process between fork and exec has a copy of every descriptor,
+// and would keep the socket listening, so Release waits for such children with ForkLock. That lock does not cover children in a new user namespace,
+// so Release also shuts the socket down first.
 func Release(l net.Listener) {
 	if c, ok := l.(syscall.Conn); ok {
 		if raw, err := c.SyscallConn(); err == nil {
@@ -29,13 +29,13 @@ func Release(l net.Listener) {
 	_ = l.Close()
 }
 
-// Peer is the process that opened the other end of a Unix socket, as the kernel noted it then.
+// Peer is the process at the other end of a Unix socket, as the kernel recorded it at connection time.
 type Peer struct {
 	UID, GID, PID int
-	handle        int // a pidfd, so that another process with the same number is not taken for this one; -1 where the kernel has none
+	handle        int // a pidfd, which guards against reuse of the PID; -1 if the kernel provides none
 }
 
-// PeerOf returns the process at the other end of c. The caller closes the Peer.
+// PeerOf returns the process at the other end of c. The caller must close the Peer.
 func PeerOf(c *net.UnixConn) (Peer, error) {
 	raw, err := c.SyscallConn()
 	if err != nil {
@@ -63,7 +63,7 @@ func (p Peer) Close() {
 	}
 }
 
-// Below reports whether the process is a descendant of another one. It fails if the process has ended.
+// Below reports whether the peer is a descendant of the process ancestor. It returns an error if the peer has exited.
 func (p Peer) Below(ancestor int) (bool, error) {
 	below := false
 	for pid := p.PID; pid > 1 && !below; {
@@ -71,7 +71,7 @@ func (p Peer) Below(ancestor int) (bool, error) {
 		if err != nil {
 			return false, fmt.Errorf("cannot find the parent processes of process %d: %w", p.PID, err)
 		}
-		fields := strings.Fields(string(b[bytes.LastIndexByte(b, ')')+1:])) // a program's name may have spaces and brackets
+		fields := strings.Fields(string(b[bytes.LastIndexByte(b, ')')+1:])) // skip the program name, which may contain spaces and parentheses
 		if len(fields) < 2 {
 			return false, fmt.Errorf("cannot find the parent processes of process %d: a stat file in /proc has the unexpected content %q", p.PID, b)
 		}

@@ -4,19 +4,17 @@ import (
 	"net"
 	"os"
 	"testing"
+
+	"github.com/isonomia-mesh/isonomia/internal/testkit"
 )
 
 func TestDialFollowsNoLink(t *testing.T) {
 	t.Parallel()
 	own, linked := Socket{t.TempDir(), "1"}, Socket{t.TempDir(), "1"}
 	l, err := new(net.ListenConfig).Listen(t.Context(), "unix", own.Path())
-	if err != nil {
-		t.Fatal(err)
-	}
+	testkit.Check(t, err)
 	defer func() { _ = l.Close() }()
-	if err := os.Symlink(own.Path(), linked.Path()); err != nil {
-		t.Fatal(err)
-	}
+	testkit.Check(t, os.Symlink(own.Path(), linked.Path()))
 	for socket, reached := range map[Socket]bool{own: true, linked: false} {
 		c, err := socket.dial(t.Context())
 		if err == nil {

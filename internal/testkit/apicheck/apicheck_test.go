@@ -5,14 +5,14 @@ import (
 	"fmt"
 	"strings"
 	"testing"
+
+	"github.com/isonomia-mesh/isonomia/internal/testkit"
 )
 
 func TestCheck(t *testing.T) {
 	t.Parallel()
 	doc, err := Load("../../../node/server/openapi.json")
-	if err != nil {
-		t.Fatal(err)
-	}
+	testkit.Check(t, err)
 	const (
 		stream = "Content-Type: " + mediaStream
 		node   = `{"id": "1", "name": "n1"}`

@@ -52,13 +52,9 @@ func TestARoundOfSharesRunsEveryLongTest(t *testing.T) {
 func TestEveryPartRunsSomething(t *testing.T) {
 	testkit.NeedPrograms(t, "git")
 	all, err := thisRepository.longTests()
-	if err != nil {
-		t.Fatal(err)
-	}
+	testkit.Check(t, err)
 	script, err := os.ReadFile("run")
-	if err != nil {
-		t.Fatal(err)
-	}
+	testkit.Check(t, err)
 	for _, p := range allParts() {
 		if len(choose(all, []part{p}, 1)) == 0 && !strings.Contains(string(script), "has "+string(p)) {
 			t.Errorf("part %s has no long test, and no step in the script run", p)
@@ -133,8 +129,6 @@ echo later >README; commit`)
 	expect("./a TestB_Long changed\n./a TestA_Long changed\n", "tests", "changed")
 	expect("readme lint core changed share-1\n", "due")
 
-	if err := os.WriteFile(filepath.Join(dir, rotationFile), []byte("next\n"), 0o644); err != nil {
-		t.Fatal(err)
-	}
+	testkit.Check(t, os.WriteFile(filepath.Join(dir, rotationFile), []byte("next\n"), 0o644))
 	expect(`.ci/rotation holds "next\n": write a whole number from 1 up`, "due")
 }

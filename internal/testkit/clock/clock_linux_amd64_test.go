@@ -4,19 +4,17 @@ import (
 	"path/filepath"
 	"testing"
 	"time"
+
+	"github.com/isonomia-mesh/isonomia/internal/testkit"
 )
 
 func TestClocksFollowTheLead(t *testing.T) {
 	const step = 2 * time.Minute // counts against the test's timeout
 	path := filepath.Join(t.TempDir(), "lead")
 	lead, err := Create(path)
-	if err != nil {
-		t.Fatal(err)
-	}
+	testkit.Check(t, err)
 	shared, err := Open(path)
-	if err != nil {
-		t.Fatal(err)
-	}
+	testkit.Check(t, err)
 	began := time.Now()
 	expect := func(wall, monotonic time.Duration, err error) {
 		t.Helper()

@@ -21,9 +21,7 @@ type name struct{ dir, ident string }
 // TestEverySoakTestHasAPart fails for a test whose soak no target would run.
 func TestEverySoakTestHasAPart(t *testing.T) {
 	listed, err := exec.Command("./run", "tests").Output()
-	if err != nil {
-		t.Fatal(err)
-	}
+	testkit.Check(t, err)
 	tests := testsThatAsk(t)
 	if len(tests) < 30 {
 		t.Fatalf("only these tests ask for the soak: %v", tests)
@@ -66,9 +64,7 @@ func addUses(t *testing.T, path string, users map[name][]name) {
 		return
 	}
 	file, err := parser.ParseFile(token.NewFileSet(), path, nil, parser.SkipObjectResolution)
-	if err != nil {
-		t.Fatal(err)
-	}
+	testkit.Check(t, err)
 	imported := map[string]string{}
 	for _, spec := range file.Imports {
 		_, ours, _ := strings.Cut(strings.Trim(spec.Path.Value, `"`), "/isonomia/")
@@ -109,9 +105,7 @@ func TestEveryPartHasARecipe(t *testing.T) {
 		testkit.Missing(t, "make")
 	}
 	listed, err := exec.CommandContext(t.Context(), "./run", "parts").Output()
-	if err != nil {
-		t.Fatal(err)
-	}
+	testkit.Check(t, err)
 	parts, args := strings.Fields(string(listed)), []string{"--dry-run", "-C", root}
 	for _, part := range parts {
 		args = append(args, "soak-"+part)

@@ -5,6 +5,8 @@ import (
 	"encoding/json"
 	"strings"
 	"testing"
+
+	"github.com/isonomia-mesh/isonomia/internal/testkit"
 )
 
 func TestSummary(t *testing.T) {
@@ -19,9 +21,7 @@ func TestSummary(t *testing.T) {
 			all = append(all, event{Action: outcome, Package: pkg, Test: name, Elapsed: seconds})
 		}
 		for _, e := range all {
-			if err := json.NewEncoder(&events).Encode(e); err != nil {
-				t.Fatal(err)
-			}
+			testkit.Check(t, json.NewEncoder(&events).Encode(e))
 		}
 	}
 	events.WriteString(`{"ImportPath":"broken","Action":"build-fail"}` + "\n")
@@ -38,9 +38,7 @@ func TestSummary(t *testing.T) {
 	test(hung, "", failed, 600)
 
 	results, err := readResults(&events)
-	if err != nil {
-		t.Fatal(err)
-	}
+	testkit.Check(t, err)
 	var got strings.Builder
 	printTimes(&got, results)
 	printSummary(&got, results)

@@ -43,8 +43,6 @@ func TestFirewallIsActiveIfItDropsInputByDefault(t *testing.T) {
 			}
 			return nil
 		})
-		if err != nil {
-			t.Fatal(err)
-		}
+		testkit.Check(t, err)
 	}
 }

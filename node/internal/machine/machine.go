@@ -1,4 +1,4 @@
-// Package machine tries what an agent needs of Linux, for isonomia doctor. Each trial undoes what it has made.
+// Package machine tests whether this machine's kernel has the features that an agent needs, for isonomia doctor. Each test cleans up after itself.
 package machine
 
 import (
@@ -17,16 +17,17 @@ import (
 	"github.com/isonomia-mesh/isonomia/activate/runner"
 	"github.com/isonomia-mesh/isonomia/internal/doctor"
 	"github.com/isonomia-mesh/isonomia/internal/linux/apparmor"
+	"github.com/isonomia-mesh/isonomia/internal/linux/cgroup"
 	"github.com/isonomia-mesh/isonomia/internal/mirror/drbd"
 	"github.com/isonomia-mesh/isonomia/node/disk"
 )
 
-// TryKernel tries all that needs no disk. agent is the pid whose limits count; 0 means this process.
+// TryKernel runs all tests that need no data directory. agent is the pid whose resource limits are reported, or 0 for this process.
 func TryKernel(agent int) *doctor.Machine {
-	m := &doctor.Machine{Root: os.Geteuid() == 0, UDPBuffer: udpBuffer(), Features: map[doctor.Code]error{
-		doctor.CodePidfd: tryPidfd(), doctor.CodeNamespaces: refusedUnless(runner.CanIsolate()), doctor.CodeBPF: address.TryKernel(), doctor.CodeSecrets: trySecrets()}}
+	m := &doctor.Machine{Root: os.Geteuid() == 0, UDPBuffer: maxUDPBufferSize(), Features: map[doctor.Code]error{
+		doctor.CodePidfd: tryPidfd(), doctor.CodeNamespaces: errRefusedUnless(runner.CanIsolate()), doctor.CodeBPF: address.TryKernel(), doctor.CodeSecrets: trySecrets()}}
 	if m.Root {
-		m.Features[doctor.CodeMounts] = refusedUnless(confine.CanView())
+		m.Features[doctor.CodeMounts] = errRefusedUnless(confine.CanView())
 		m.Features[doctor.CodeMirror] = tryMirror()
 		if apparmor.Needed() {
 			m.Features[doctor.CodeAppArmor] = apparmor.Load()
@@ -44,13 +45,18 @@ func TryKernel(agent int) *doctor.Machine {
 	})
 	m.Features[doctor.CodeCgroups] = err
 	held := confine.Held()
-	m.UnlimitedResources = slices.DeleteFunc([]string{"cores", "memory", "tasks"}, func(name string) bool { return slices.Contains(held, name) })
+	m.UnlimitedResources = []string{}
+	for _, limit := range cgroup.Limits {
+		if !slices.Contains(held, limit.Name) {
+			m.UnlimitedResources = append(m.UnlimitedResources, limit.Name)
+		}
+	}
 
 	var files unix.Rlimit
 	if unix.Prlimit(agent, unix.RLIMIT_NOFILE, nil, &files) != nil {
 		_ = unix.Getrlimit(unix.RLIMIT_NOFILE, &files) // cannot fail
 	}
-	m.OpenFiles = files.Max // a Go program raises its soft limit
+	m.OpenFiles = files.Max // the hard limit counts, because a Go program raises its soft limit at start
 	var name unix.Utsname
 	_ = unix.Uname(&name) // cannot fail
 	m.Kernel = unix.ByteSliceToString(name.Release[:])
@@ -60,11 +66,11 @@ func TryKernel(agent int) *doctor.Machine {
 	return m
 }
 
-// unknownClockError is the kernel's estimate, in microseconds, while nothing adjusts the clock. STA_UNSYNC would
-// mislead: chrony leaves it set unless the kernel is to set the hardware clock.
+// unknownClockError is the kernel's estimate of the clock's error, in microseconds, while nothing synchronises the clock. The flag STA_UNSYNC would
+// mislead, because chrony leaves it set unless the kernel is to set the hardware clock.
 const unknownClockError = 16_000_000
 
-func refusedUnless(works bool) error {
+func errRefusedUnless(works bool) error {
 	if works {
 		return nil
 	}
@@ -85,14 +91,14 @@ func tryPidfd() error {
 }
 
 func trySecrets() error {
-	memory := disk.Memory{Data: rand.Text()} // not the agent's directory
+	memory := disk.Memory{Data: rand.Text()} // a random name, so that the agent's own secrets directory is not touched
 	defer memory.Leave()
 	_, err := memory.Find()
-	return refusedUnless(err == nil)
+	return errRefusedUnless(err == nil)
 }
 
-// udpBuffer enlarges a socket's buffers as quic-go does, and returns the size of the smaller one.
-func udpBuffer() int {
+// maxUDPBufferSize enlarges a test socket's send and receive buffers as quic-go does, and returns the size of the smaller one in bytes.
+func maxUDPBufferSize() int {
 	fd, err := unix.Socket(unix.AF_INET, unix.SOCK_DGRAM|unix.SOCK_CLOEXEC, 0)
 	if err != nil {
 		return 0
@@ -100,7 +106,7 @@ func udpBuffer() int {
 	defer unix.Close(fd)
 	enlarge := func(option, forced int) int {
 		if unix.SetsockoptInt(fd, unix.SOL_SOCKET, forced, doctor.WantedUDPBuffer) != nil {
-			_ = unix.SetsockoptInt(fd, unix.SOL_SOCKET, option, doctor.WantedUDPBuffer) // the size tells
+			_ = unix.SetsockoptInt(fd, unix.SOL_SOCKET, option, doctor.WantedUDPBuffer) // a failure shows in the size that is read back
 		}
 		size, _ := unix.GetsockoptInt(fd, unix.SOL_SOCKET, option)
 		return size
@@ -108,7 +114,7 @@ func udpBuffer() int {
 	return min(enlarge(unix.SO_RCVBUF, unix.SO_RCVBUFFORCE), enlarge(unix.SO_SNDBUF, unix.SO_SNDBUFFORCE))
 }
 
-// tryMirror leaves the modules loaded, where DRBD's programs are installed.
+// tryMirror tests whether DRBD works. If DRBD's programs are installed, it leaves the kernel modules loaded.
 func tryMirror() error {
 	ctx, cancel := context.WithTimeout(context.Background(), doctor.Timeout)
 	defer cancel()

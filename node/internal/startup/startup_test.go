@@ -7,6 +7,7 @@ import (
 	"slices"
 	"testing"
 
+	"github.com/isonomia-mesh/isonomia/internal/testkit"
 	"github.com/isonomia-mesh/isonomia/model/health"
 )
 
@@ -27,9 +28,7 @@ func TestWhatCountsAsProgress(t *testing.T) {
 	}
 
 	journal, err := os.Open(filepath.Join(dir, "journal"))
-	if err != nil {
-		t.Fatal(err)
-	}
+	testkit.Check(t, err)
 	defer journal.Close()
 	advances := func(offset int64) bool {
 		before := w.LastProgress(t.Context(), []Dir{{Path: dir}})
@@ -44,14 +43,10 @@ func TestWhatCountsAsProgress(t *testing.T) {
 
 func TestSockets(t *testing.T) {
 	l, err := net.Listen("tcp", "127.0.0.1:0")
-	if err != nil {
-		t.Fatal(err)
-	}
+	testkit.Check(t, err)
 	defer l.Close()
 	c, err := net.Dial("tcp", l.Addr().String())
-	if err != nil {
-		t.Fatal(err)
-	}
+	testkit.Check(t, err)
 	defer c.Close()
 	port := health.Port{Number: l.Addr().(*net.TCPAddr).Port}
 	if got := Listeners(os.Getpid()); !slices.Contains(got.Loopback, port) || slices.Contains(got.Open, port) {

@@ -30,12 +30,7 @@ func (toLoopback) NodePort(localsock.Protocol, netip.AddrPort, string) sockhook.
 
 func (toLoopback) Presence(string, string, netip.Addr) routing.Presence { return routing.Presence{} }
 
-func check(t testing.TB, err error) {
-	t.Helper()
-	if err != nil {
-		t.Fatal(err)
-	}
-}
+var check = testkit.Check
 
 func open(t testing.TB) *Gateway {
 	t.Helper()

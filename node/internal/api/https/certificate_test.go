@@ -11,6 +11,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/isonomia-mesh/isonomia/internal/testkit"
 	"github.com/isonomia-mesh/isonomia/mesh"
 	"github.com/isonomia-mesh/isonomia/model/state"
 )
@@ -24,9 +25,7 @@ func certified(t *testing.T, node string) *listener {
 		Keys: func(c state.Cluster) ([][]byte, error) { return [][]byte{c.CA}, nil }}
 	l := &listener{Config: Config{Settings: Settings{Listen: ":7443", Names: []string{"M1", "2001:db8:0::1"}}, Node: node,
 		File: filepath.Join(t.TempDir(), "https.pem"), State: issuer.State, Sign: issuer.Sign}}
-	if err := l.refresh(t.Context(), time.Now()); err != nil {
-		t.Fatal(err)
-	}
+	testkit.Check(t, l.refresh(t.Context(), time.Now()))
 	return l
 }
 
@@ -59,9 +58,7 @@ func TestRenewal(t *testing.T) {
 	l, now := certified(t, "m1"), time.Now()
 	renews := func(at time.Time) bool {
 		before := l.cert.Load()
-		if err := l.refresh(t.Context(), at); err != nil {
-			t.Fatal(err)
-		}
+		testkit.Check(t, l.refresh(t.Context(), at))
 		return l.cert.Load() != before
 	}
 	if renews(now) || !renews(now.Add(leafLife*2/3)) {
@@ -90,9 +87,7 @@ func TestOwnCertificateIsReloaded(t *testing.T) {
 		fails            bool
 	}{{first, l.CertFile, "", true}, {first, l.KeyFile, "m1", false}, {second, l.CertFile, "m1", true}, {second, l.KeyFile, "w1", false}} {
 		_ = os.Remove(step.to)
-		if err := os.Symlink(step.from, step.to); err != nil {
-			t.Fatal(err)
-		}
+		testkit.Check(t, os.Symlink(step.from, step.to))
 		serves, err := "", l.refresh(t.Context(), time.Now())
 		if cert := l.cert.Load(); cert != nil {
 			serves = cert.Leaf.Subject.CommonName
@@ -121,9 +116,7 @@ func TestFoundedUnderAClockThatWasAhead(t *testing.T) {
 	l := certified(t, "m1")
 	l.State().Cluster.Created = time.Now().AddDate(1, 0, 0)
 	ca, err := l.Sign(t.Context(), Request{})
-	if err != nil {
-		t.Fatal(err)
-	}
+	testkit.Check(t, err)
 	roots := x509.NewCertPool()
 	roots.AppendCertsFromPEM([]byte(ca.Managers))
 	if _, err := l.cert.Load().Leaf.Verify(x509.VerifyOptions{Roots: roots}); err != nil {

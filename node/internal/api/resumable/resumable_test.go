@@ -9,6 +9,8 @@ import (
 	"testing/iotest"
 	"testing/synctest"
 	"time"
+
+	"github.com/isonomia-mesh/isonomia/internal/testkit"
 )
 
 func begin(t *testing.T, all *Uploads, source string) *Upload {
@@ -17,9 +19,7 @@ func begin(t *testing.T, all *Uploads, source string) *Upload {
 		text, err := io.ReadAll(r)
 		return string(text), err
 	})
-	if err != nil {
-		t.Fatal(err)
-	}
+	testkit.Check(t, err)
 	return all.Find("target", source)
 }
 

@@ -19,15 +19,15 @@ import (
 
 const membersHint = "See isonomia members."
 
-// Cluster is the nodes as one of them sees them. It is for calls that this node may have to answer itself.
+// Cluster is one node's view of all nodes, for calls that may be answered either by another node or by this node itself.
 type Cluster struct {
 	Self  string
 	Peers *peer.Client
 	Raft  Raft
 
 	Name         func(node string) string
-	QueryTimeout func(lan time.Duration) time.Duration // adds the time of slow links
-	AsError      func(error) *api.Error                // returns a local error as another node would get it
+	QueryTimeout func(lan time.Duration) time.Duration // extends a timeout for the round trips of slow links
+	AsError      func(error) *api.Error                // converts a local error to the form in which another node would receive it
 
 	whyAbsent  func(node string) string
 	forSession bool
@@ -39,30 +39,30 @@ func (cl Cluster) ForSession() Cluster {
 	return cl
 }
 
-// Skipping returns a Cluster that does not wait for the other nodes for which why has a reason.
+// Skipping returns a Cluster that does not call the nodes for which why returns a reason, such as that the node is down.
 func (cl Cluster) Skipping(why func(node string) string) Cluster {
 	cl.whyAbsent = why
 	return cl
 }
 
-// AbsentError is the reason why a node was skipped.
+// AbsentError is the error for a node that was not called. Its text is the reason.
 type AbsentError string
 
 func (e AbsentError) Error() string { return string(e) }
 
-// On has one node answer the call, once; here does so for this node. If there is no answer, the error names the node.
+// On sends the call to one node, without retrying, or runs here if that is this node. If the node does not answer, the error names it.
 func On[Q, A any](ctx context.Context, c Call[Q, A], cl Cluster, node string, q Q, here Func[Q, A]) (answer A, err error) {
 	if node == cl.Self {
 		return here(ctx, q)
 	}
-	if Spec(c).wasForwarded(ctx) { // two nodes that disagree would pass it back and forth
+	if Spec(c).wasForwarded(ctx) { // forward only once, or two nodes that disagree would pass the call back and forth
 		return answer, &api.Error{Code: api.CodeConflict, Message: "the service has just moved to another node", Hint: "Try again."}
 	}
-	answer, err = askPresent(ctx, c, cl, node, q)
+	answer, err = askUnlessAbsent(ctx, c, cl, node, q)
 	return answer, cl.explain(node, err)
 }
 
-// OnEach has the nodes answer the call at the same time, each once; here does so for this node.
+// OnEach sends the call to all the nodes in parallel, without retrying. For this node it runs here instead.
 func OnEach[Q, A any](ctx context.Context, c Call[Q, A], cl Cluster, nodes []string, q Q, here Func[Q, A]) Answers[A] {
 	if c.Timeout > 0 {
 		var cancel context.CancelFunc
@@ -73,15 +73,15 @@ func OnEach[Q, A any](ctx context.Context, c Call[Q, A], cl Cluster, nodes []str
 		if node == cl.Self {
 			return here(ctx, q)
 		}
-		answer, err := askPresent(ctx, c, cl, node, q)
-		if transport, silent := errors.AsType[*url.Error](err); silent { // its URL means nothing to people
+		answer, err := askUnlessAbsent(ctx, c, cl, node, q)
+		if transport, silent := errors.AsType[*url.Error](err); silent { // drop the internal URL, which means nothing to users
 			err = fmt.Errorf("%s: %w", Silent, transport.Err)
 		}
 		return answer, err
 	})
 }
 
-func askPresent[Q, A any](ctx context.Context, c Call[Q, A], cl Cluster, node string, q Q) (answer A, err error) {
+func askUnlessAbsent[Q, A any](ctx context.Context, c Call[Q, A], cl Cluster, node string, q Q) (answer A, err error) {
 	if cl.whyAbsent != nil {
 		if why := cl.whyAbsent(node); why != "" {
 			return answer, AbsentError(why)
@@ -90,8 +90,8 @@ func askPresent[Q, A any](ctx context.Context, c Call[Q, A], cl Cluster, node st
 	return Ask(ctx, c, cl.Peers, node, q)
 }
 
-// Proxy makes the call with the headers of r, and copies the answer or the upgraded connection to w. After an error
-// nothing has been written.
+// Proxy makes the call with the headers of r, and copies the response or the upgraded connection to w. If it returns an error, it has written
+// nothing.
 func Proxy[Q, A any](c Call[Q, A], w http.ResponseWriter, r *http.Request, cl Cluster, node string, q Q, header http.Header) error {
 	body, err := Spec(c).encode(q)
 	if err != nil {
@@ -107,7 +107,7 @@ func Proxy[Q, A any](c Call[Q, A], w http.ResponseWriter, r *http.Request, cl Cl
 		transport = cl.Peers.SessionTransport()
 	}
 	proxy := &httputil.ReverseProxy{Transport: transport, FlushInterval: -1,
-		ErrorLog: log.New(io.Discard, "", 0), // the client sees a stream that breaks off
+		ErrorLog: log.New(io.Discard, "", 0), // nothing is logged: the client sees that the stream has broken off
 		Rewrite: func(pr *httputil.ProxyRequest) {
 			pr.Out.Method, pr.Out.URL = method, to
 			pr.Out.Body, pr.Out.ContentLength = io.NopCloser(bytes.NewReader(body)), int64(len(body))
@@ -118,10 +118,10 @@ func Proxy[Q, A any](c Call[Q, A], w http.ResponseWriter, r *http.Request, cl Cl
 	return cl.explain(node, err)
 }
 
-// Answers are in the order in which the nodes were named.
+// Answers has each node's result of OnEach, in the order in which the nodes were given.
 type Answers[A any] []peer.Answer[A]
 
-// Split returns the values, and the reasons why the others are missing, by node id.
+// Split returns the values of the nodes that answered, and for each other node the reason why it did not, both by node id.
 func (all Answers[A]) Split() (values map[string]A, missing map[string]string) {
 	values, missing = map[string]A{}, map[string]string{}
 	for _, a := range all {
@@ -134,7 +134,18 @@ func (all Answers[A]) Split() (values map[string]A, missing map[string]string) {
 	return values, missing
 }
 
-// Silent is the reason for a missing answer if no more is known.
+// Silent returns the ids of the nodes that gave no answer for an unknown reason: they are neither known to be absent, nor too old.
+func (all Answers[A]) Silent() (nodes []string) {
+	for _, a := range all {
+		hasReason := errors.As(a.Err, new(AbsentError)) || errors.Is(a.Err, peer.ErrNoRoute)
+		if a.Err != nil && !hasReason || errors.Is(a.Err, AbsentError(Silent)) {
+			nodes = append(nodes, a.Node)
+		}
+	}
+	return nodes
+}
+
+// Silent is the reason shown for a node that did not answer, if nothing more specific is known.
 const Silent = "it does not answer"
 
 func whyUnanswered(err error) string {
@@ -147,7 +158,7 @@ func whyUnanswered(err error) string {
 	return Silent
 }
 
-// explain turns the lack of an answer into an error for people. The node's own refusal stays as it is.
+// explain turns a failure to reach a node into an error for users. An error that the node itself returned is left unchanged.
 func (cl Cluster) explain(node string, err error) error {
 	if err == nil || errors.As(err, new(*api.Error)) {
 		return err

@@ -159,7 +159,11 @@ func TestMissingAnswersHaveReasons(t *testing.T) {
 		http.NotFound(w, r)
 	}).Skipping(func(node string) string { return map[string]string{"down": "it is down"}[node] })
 	call, echo := Call[int, int]{Pattern: "POST /x"}, func(_ context.Context, q int) (int, error) { return q, nil }
-	values, missing := OnEach(t.Context(), call, cl, []string{"self", "old", "down", "mute"}, 7, echo).Split()
+	answers := OnEach(t.Context(), call, cl, []string{"self", "old", "down", "mute"}, 7, echo)
+	if silent := strings.Join(answers.Silent(), " "); silent != "mute" {
+		t.Errorf("silent: %s", silent)
+	}
+	values, missing := answers.Split()
 	want := map[string]string{"old": "the node's release is too old", "down": "it is down", "mute": Silent}
 	if !maps.Equal(values, map[string]int{"self": 7}) || !maps.Equal(missing, want) {
 		t.Errorf("%v, missing %v", values, missing)

@@ -41,13 +41,12 @@ func Outcome(s *state.State, name string, task state.RemoteTask, requested uint6
 	case record.Index < requested:
 		return out, false
 	case record.Failure.Cause != "":
-		out.Summary, out.Failure, out.Hint = record.Summary, record.Failure.Message, health.TaskHint(r, task)
+		out.Summary, out.Failure, out.Hint = record.Summary, record.Failure.Message, health.OutcomeHint(s, r, task)
 	case !task.Writes() && r.Damage.Cause != "":
-		out.Summary, out.Failure, out.Hint = record.Summary, "it is damaged: "+r.Damage.Message, health.RemoteHint(r, r.Damage.Cause)
+		out.Summary, out.Failure, out.Hint = record.Summary, "it is damaged: "+r.Damage.Message, health.OutcomeHint(s, r, task)
 	default:
 		out.Summary = record.Summary
 	}
-	out.Hint = health.HarmlessHint(s, r, out.Hint)
 	return out, true
 }
 

@@ -17,6 +17,7 @@ import (
 	"filippo.io/age"
 
 	"github.com/isonomia-mesh/isonomia/internal/backup/remote"
+	"github.com/isonomia-mesh/isonomia/internal/testkit"
 	"github.com/isonomia-mesh/isonomia/model/modeltest"
 	"github.com/isonomia-mesh/isonomia/model/state"
 	"github.com/isonomia-mesh/isonomia/node/api"
@@ -39,12 +40,7 @@ type site struct {
 	key      string // the recovery key
 }
 
-func must(t *testing.T, err error) {
-	t.Helper()
-	if err != nil {
-		t.Fatal(err)
-	}
-}
+var must = testkit.Check
 
 func newSite(t *testing.T, dir string) *site {
 	store, err := snapshotstore.Open(t.TempDir(), snapshotstore.Options{})

@@ -9,6 +9,7 @@ import (
 	"testing"
 
 	"github.com/isonomia-mesh/isonomia/activate"
+	"github.com/isonomia-mesh/isonomia/internal/testkit"
 	"github.com/isonomia-mesh/isonomia/model/state"
 	"github.com/isonomia-mesh/isonomia/model/types"
 	"github.com/isonomia-mesh/isonomia/node/agent/data"
@@ -56,9 +57,7 @@ func TestAllOccasionsAgreeOnDamagedCopies(t *testing.T) {
 	t.Parallel()
 	corrupt, lost := data.DumpError{Err: errors.New("malformed")}, data.DumpError{Err: &activate.LostError{}}
 	withFiles, empty := t.TempDir(), t.TempDir()
-	if err := os.WriteFile(filepath.Join(withFiles, "rest"), nil, 0o600); err != nil {
-		t.Fatal(err)
-	}
+	testkit.Check(t, os.WriteFile(filepath.Join(withFiles, "rest"), nil, 0o600))
 	for name, c := range map[string]struct {
 		typ, dir string
 		module   activate.Stateful

@@ -13,6 +13,7 @@ import (
 
 	"github.com/isonomia-mesh/isonomia/internal/backup/remote"
 	"github.com/isonomia-mesh/isonomia/internal/backup/repository"
+	"github.com/isonomia-mesh/isonomia/internal/testkit"
 	"github.com/isonomia-mesh/isonomia/model/state"
 	"github.com/isonomia-mesh/isonomia/node/api"
 	"github.com/isonomia-mesh/isonomia/node/internal/data/backup"
@@ -64,23 +65,17 @@ func TestAnOutageIsNoDamage(t *testing.T) {
 // The first release did not encrypt snapshots, and named their objects with a key of the cluster.
 func TestDownloadOfAnUnencryptedSnapshot(t *testing.T) {
 	ctx, dir, storeKey := t.Context(), t.TempDir(), [32]byte{1}
-	if err := os.WriteFile(filepath.Join(dir, "rows"), []byte("three"), 0o640); err != nil {
-		t.Fatal(err)
-	}
+	testkit.Check(t, os.WriteFile(filepath.Join(dir, "rows"), []byte("three"), 0o640))
 	old := must(snapshotstore.Open(t.TempDir(), snapshotstore.Options{Keys: [][32]byte{storeKey}}))
 	defer old.Close()
 	root := must(old.PutState(ctx, dir, snapshotstore.StateOptions{})).Root
 	url, scope := must(remote.ParseURL("file://"+t.TempDir())), backup.ScopeOf("s/db/t")
 	key := must(trust.ParseRecoveryKey(must(age.GenerateX25519Identity()).String()))
 	repo := must(repository.Open(ctx, must(remote.Open(ctx, url, remote.Login{}, remote.Options{Create: true})), repository.NewKeyRing(), repository.Options{}))
-	if err := repo.PublishKeys(ctx, []repository.Recipient{{Recipient: key.Recipient, Signer: key.Signer}}, make([]byte, 32)); err != nil {
-		t.Fatal(err)
-	}
+	testkit.Check(t, repo.PublishKeys(ctx, []repository.Recipient{{Recipient: key.Recipient, Signer: key.Signer}}, make([]byte, 32)))
 	upload := must(repo.Begin(ctx, repository.UploadOptions{Store: old}))
 	defer upload.Close()
-	if err := upload.Add(ctx, scope, root, nil); err != nil {
-		t.Fatal(err)
-	}
+	testkit.Check(t, upload.Add(ctx, scope, root, nil))
 	must(upload.Commit(ctx, []repository.Item{{Scope: scope, Roots: []snapshotstore.ID{root}}}))
 
 	src := &source{reader: must(backup.Unlock(ctx, url, remote.Login{}, key, false)), state: &state.State{Cluster: state.Cluster{StoreKey: storeKey[:]}}}

@@ -14,6 +14,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/isonomia-mesh/isonomia/internal/testkit"
 	"github.com/isonomia-mesh/isonomia/model/health"
 	"github.com/isonomia-mesh/isonomia/model/state"
 	"github.com/isonomia-mesh/isonomia/node/api"
@@ -152,9 +153,7 @@ func TestRecoveredReceiversAreMuted(t *testing.T) {
 	w := newSite(t)
 	a, keys := w.servers["a"], [][]byte{bytes.Repeat([]byte{1}, 32)}
 	r, err := Recovered(w.s.Receivers.At("ops"), a.keys, keyring.New(a.cfg.Known, func(state.Cluster) ([][]byte, error) { return keys, nil }))
-	if err != nil {
-		t.Fatal(err)
-	}
+	testkit.Check(t, err)
 	w.s.Receivers, a.keys = w.s.Receivers.Set("ops", r), keys
 	w.run(time.Hour, "", "a", "b")
 	a.Test(t.Context(), "")

@@ -28,9 +28,7 @@ const root = "../../../../"
 func read(t *testing.T, name string) string {
 	t.Helper()
 	b, err := os.ReadFile(root + name)
-	if err != nil {
-		t.Fatal(err)
-	}
+	testkit.Check(t, err)
 	return string(b)
 }
 
@@ -72,9 +70,7 @@ func TestSeries(t *testing.T) {
 		{System: "default", Name: "web"}: {CPUSeconds: new(1.5)}, {System: "default", Name: "undeployed"}: {CPUSeconds: new(1.0)}}}}
 	all, err := Of(node, &Cluster{c.S, health.Observations{Now: modeltest.Epoch, Leader: "id-n1",
 		Systems: map[string]health.Wanted{"default": health.WantedBy(config.ParseKnown, c.S, "default")}}})
-	if err != nil {
-		t.Fatal(err)
-	}
+	testkit.Check(t, err)
 	wire, _ := all.Encode()
 	for name, test := range map[string]struct {
 		trusted    bool
@@ -90,9 +86,7 @@ func TestSeries(t *testing.T) {
 		"from a worker":      {false, "other", []string{"service_cpu_seconds_total"}, []string{clusterPrefix}},
 	} {
 		families, err := Decode(wire)
-		if err != nil {
-			t.Fatal(err)
-		}
+		testkit.Check(t, err)
 		var text strings.Builder
 		for _, f := range families.Shown("n1", test.trusted, func(system string) bool { return system != test.hidden }) {
 			if _, err := expfmt.MetricFamilyToText(&text, f); err != nil {

@@ -8,6 +8,7 @@ import (
 	"github.com/prometheus/common/expfmt"
 
 	"github.com/isonomia-mesh/isonomia/internal/net/accesslog"
+	"github.com/isonomia-mesh/isonomia/internal/testkit"
 	"github.com/isonomia-mesh/isonomia/model/state"
 )
 
@@ -16,9 +17,7 @@ func TestIngressSeries(t *testing.T) {
 	node := Node{State: &state.State{}}
 	scrape := func() string {
 		all, err := Of(node, nil)
-		if err != nil {
-			t.Fatal(err)
-		}
+		testkit.Check(t, err)
 		var text strings.Builder
 		for _, f := range all.Shown("n1", true, func(system string) bool { return system == "shop" }) {
 			_, _ = expfmt.MetricFamilyToText(&text, f)

@@ -14,6 +14,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/isonomia-mesh/isonomia/internal/testkit"
 	"github.com/isonomia-mesh/isonomia/model/state"
 	"github.com/isonomia-mesh/isonomia/node/api"
 )
@@ -119,9 +120,7 @@ func TestSilentServersAreLeft(t *testing.T) {
 	t.Parallel()
 	for kind, scheme := range map[state.ReceiverKind]string{state.ReceiverMail: "smtp://", state.ReceiverHeartbeat: "http://"} {
 		l, err := net.Listen("tcp", "127.0.0.1:0")
-		if err != nil {
-			t.Fatal(err)
-		}
+		testkit.Check(t, err)
 		defer l.Close()
 		to := target(kind, scheme+l.Addr().String())
 		to.From, to.To = "a@example.org", []string{"b@example.org"}

@@ -29,9 +29,7 @@ func serve(t *testing.T, pipe func(*exec.Cmd) (io.ReadCloser, error), program st
 	t.Helper()
 	cmd := exec.CommandContext(t.Context(), program, args...)
 	out, err := pipe(cmd)
-	if err := errors.Join(err, cmd.Start()); err != nil {
-		t.Fatal(err)
-	}
+	testkit.Check(t, err, cmd.Start())
 	t.Cleanup(func() { cmd.Wait() })
 	return out
 }
@@ -55,9 +53,7 @@ func TestMail(t *testing.T) {
 	ca, file := loopbackCertificate(t)
 	sink := json.NewDecoder(serve(t, (*exec.Cmd).StdoutPipe, "/usr/bin/python3", "testdata/sink.py", file))
 	var ports struct{ Plain, StartTLS, TLS int }
-	if err := sink.Decode(&ports); err != nil {
-		t.Fatal(err)
-	}
+	testkit.Check(t, sink.Decode(&ports))
 	for _, test := range []struct {
 		url                 string
 		port                int
@@ -125,9 +121,7 @@ func startAlertmanager(t *testing.T) (url string) {
 
 func activeAlerts(t *testing.T, url string) (alerts []postableAlert) {
 	resp, err := http.Get(url + alertsPath)
-	if err != nil {
-		t.Fatal(err)
-	}
+	testkit.Check(t, err)
 	defer resp.Body.Close()
 	json.NewDecoder(resp.Body).Decode(&alerts)
 	return alerts
@@ -142,9 +136,7 @@ func TestAlertmanager(t *testing.T) {
 		t.Errorf("with one instance broken: %v, and the other has %v", err, activeAlerts(t, second))
 	}
 	n.Alerts[1].Status, n.Alerts[1].Resolved = api.AlertResolved, time.Now().Add(-time.Second)
-	if err := target(state.ReceiverAlertmanager, first+"/", second+alertsPath).Send(t.Context(), n); err != nil {
-		t.Fatal(err)
-	}
+	testkit.Check(t, target(state.ReceiverAlertmanager, first+"/", second+alertsPath).Send(t.Context(), n))
 	for _, url := range []string{first, second} {
 		if got := activeAlerts(t, url); len(got) != 1 || got[0].Labels["id"] != "alert0" || got[0].Annotations["summary"] != markup || time.Until(got[0].EndsAt) < time.Hour {
 			t.Errorf("%+v", got)

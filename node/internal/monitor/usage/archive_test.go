@@ -12,6 +12,8 @@ import (
 	"syscall"
 	"testing"
 	"time"
+
+	"github.com/isonomia-mesh/isonomia/internal/testkit"
 )
 
 var midnight = time.Date(2030, 1, 31, 0, 0, 0, 0, time.UTC)
@@ -55,9 +57,7 @@ func store(t testing.TB, a *archive, samples ...sample) {
 	for _, s := range samples {
 		a.add(s)
 	}
-	if err := a.flush(); err != nil {
-		t.Fatal(err)
-	}
+	testkit.Check(t, a.flush())
 }
 
 func storedMinutes(a *archive) (minutes []int) {
@@ -115,9 +115,7 @@ func TestSamplesWaitForTheDisk(t *testing.T) {
 func TestAReportEndsThoughTheDiskHangs(t *testing.T) {
 	t.Parallel()
 	m := New(Config{Dir: t.TempDir()})
-	if err := syscall.Mkfifo(m.archive.path(midnight), 0o600); err != nil {
-		t.Fatal(err)
-	}
+	testkit.Check(t, syscall.Mkfifo(m.archive.path(midnight), 0o600))
 	silent, _ := os.OpenFile(m.archive.path(midnight), os.O_RDWR, 0)
 	defer silent.Close()
 	for range maxReaders + 1 {

@@ -13,6 +13,7 @@ import (
 	"github.com/isonomia-mesh/isonomia/internal/linux/capacity"
 	"github.com/isonomia-mesh/isonomia/internal/linux/cgroup"
 	"github.com/isonomia-mesh/isonomia/internal/net/accesslog"
+	"github.com/isonomia-mesh/isonomia/internal/testkit"
 	"github.com/isonomia-mesh/isonomia/model/health"
 	"github.com/isonomia-mesh/isonomia/model/state"
 )
@@ -21,9 +22,7 @@ func dirWith(t *testing.T, files map[string]string) string {
 	dir := t.TempDir()
 	os.Mkdir(dir+"/pressure", 0o700)
 	for name, text := range files {
-		if err := os.WriteFile(filepath.Join(dir, name), []byte(text+"\n"), 0o600); err != nil {
-			t.Fatal(err)
-		}
+		testkit.Check(t, os.WriteFile(filepath.Join(dir, name), []byte(text+"\n"), 0o600))
 	}
 	return dir
 }
@@ -138,9 +137,7 @@ func TestHelperProgramsAreIsonomias(t *testing.T) {
 		t.Skip(err)
 	}
 	helper := exec.CommandContext(t.Context(), "sleep", "100")
-	if err := helper.Start(); err != nil {
-		t.Fatal(err)
-	}
+	testkit.Check(t, helper.Start())
 	t.Cleanup(func() { helper.Wait() })
 	if pid := helper.Process.Pid; !slices.Contains(agentFamily(nil), pid) || slices.Contains(agentFamily([]int{pid}), pid) {
 		t.Errorf("the family is %v, and the helper %d", agentFamily(nil), pid)

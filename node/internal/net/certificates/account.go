@@ -13,8 +13,9 @@ import (
 	"github.com/isonomia-mesh/isonomia/node/api"
 )
 
-// logIn gives the client the cluster's account. Its key is in the log before the CA hears of it, so a repetition finds the same account.
-func (m *Manager) logIn(ctx context.Context, c *client) error {
+// ensureAccount sets the cluster's ACME account on the client, and registers or updates the account if needed. The account key is committed to State
+// before the CA sees it, so a retry finds the same account.
+func (m *Manager) ensureAccount(ctx context.Context, c *acmeClient) error {
 	m.registering.Lock()
 	defer m.registering.Unlock()
 	s := m.cfg.Known()
@@ -23,10 +24,10 @@ func (m *Manager) logIn(ctx context.Context, c *client) error {
 		return err
 	}
 	have, settings := s.Cluster.Issuers.Account, s.Cluster.Issuers.Settings
-	key := openKey(keys, have.Key, forAccount)
+	key := openKey(keys, have.Key, purposeAccountKey)
 	if key == nil {
 		have = state.ACMEAccount{Revision: have.Revision}
-		if key, have.Key, err = m.newKey(forAccount); err != nil {
+		if key, have.Key, err = m.newKey(purposeAccountKey); err != nil {
 			return err
 		}
 		if err := m.propose(ctx, state.SetIssuers{Account: &have}); err != nil {
@@ -40,7 +41,7 @@ func (m *Manager) logIn(ctx context.Context, c *client) error {
 	}
 	switch {
 	case have.URL == "" || have.Directory != c.Directory:
-		err = m.register(ctx, c, acme.EAB{KeyID: settings.EABKeyID, MACKey: string(keys.Open(settings.EABKey, forEAB))})
+		err = m.register(ctx, c, acme.EAB{KeyID: settings.EABKeyID, MACKey: string(keys.Open(settings.EABKey, purposeExternalAccountKey))})
 	case have.Email != settings.Email:
 		_, err = c.UpdateAccount(ctx, c.account)
 	default:
@@ -53,7 +54,7 @@ func (m *Manager) logIn(ctx context.Context, c *client) error {
 	return m.propose(ctx, state.SetIssuers{Account: &have})
 }
 
-func (m *Manager) register(ctx context.Context, c *client, eab acme.EAB) error {
+func (m *Manager) register(ctx context.Context, c *acmeClient, eab acme.EAB) error {
 	directory, err := c.GetDirectory(ctx)
 	if err != nil {
 		return err
@@ -63,7 +64,7 @@ func (m *Manager) register(ctx context.Context, c *client, eab acme.EAB) error {
 	if eab.MACKey != "" {
 		err = account.SetExternalAccountBinding(ctx, &c.Client, eab)
 	} else if meta.ExternalAccountRequired {
-		err = as(plan.SetbackInput, errors.New("the CA needs an external account: isonomia certificates settings --eab-key-id ID --eab-key-file FILE"))
+		err = withFailureKind(plan.SetbackInput, errors.New("the CA needs an external account: isonomia certificates settings --eab-key-id ID --eab-key-file FILE"))
 	}
 	if err != nil {
 		return err
@@ -73,11 +74,11 @@ func (m *Manager) register(ctx context.Context, c *client, eab acme.EAB) error {
 	}
 	c.account.Location = account.Location
 	m.cfg.Emit(api.Event{Kind: api.EventCertificate,
-		Message: health.PlainText("the cluster has the ACME account "+account.Location+", under the CA's terms "+meta.TermsOfService, maxReason)})
+		Message: health.PlainText("the cluster has the ACME account "+account.Location+", under the CA's terms "+meta.TermsOfService, maxReasonBytes)})
 	return nil
 }
 
-// forgetAccount has the next attempt register again. A private CA may have lost its database.
+// forgetAccount clears the ACME account's URL, so that the next attempt registers again. A private CA may have lost its database.
 func (m *Manager) forgetAccount(ctx context.Context) error {
 	have := m.cfg.Known().Cluster.Issuers.Account
 	have.URL = ""

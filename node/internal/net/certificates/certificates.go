@@ -1,5 +1,5 @@
-// Package certificates gets the certificates of the ingress, and brings them to the proxies. plan.CertificateCase decides.
-// The leader obtains them (Lead), and every node installs those of the hosts that it serves (Run). See DESIGN.md.
+// Package certificates obtains the TLS certificates of the ingress and installs them in the proxies. The leader obtains them (Lead), and every node
+// installs the certificates of the hosts that it serves (Run). plan.CertificateCase makes the decisions. See DESIGN.md.
 package certificates
 
 import (
@@ -17,55 +17,55 @@ import (
 	"github.com/isonomia-mesh/isonomia/node/api"
 )
 
-// Replica is this node's view of the log.
+// Replica is this node's copy of the replicated cluster State.
 type Replica interface {
 	Watch() (changed <-chan struct{}, stop func())
 	Read(context.Context) (*state.State, error)
 	Wait(ctx context.Context, index uint64) (*state.State, error)
 }
 
-// Config is what a Manager needs.
+// Config holds the settings and dependencies of a Manager.
 type Config struct {
-	Node      string // id
-	File      string // for the certificates and keys that this node serves
-	AllowRoot bool   // a hook may run as root
+	Node      string // this node's id
+	File      string // path of the file that stores the certificates and keys that this node serves
+	AllowRoot bool   // whether a DNS hook may run as root
 	Log       *slog.Logger
 	Emit      func(api.Event)
 	Replica   Replica
-	Known     func() *state.State                        // the newest committed State, also after a boot without a quorum
-	Propose   func(context.Context, state.Command) error // returns once Known has the change
-	Keys      func(state.Cluster) ([][]byte, error)      // of managers
+	Known     func() *state.State                        // returns the newest committed State, even after a boot without a quorum
+	Propose   func(context.Context, state.Command) error // commits a command, and returns once Known shows the change
+	Keys      func(state.Cluster) ([][]byte, error)      // returns the managers' encryption keys
 	// Publish returns once this node's proxy uses the certificates.
 	Publish func(context.Context, routing.Certificates) error
 	// Listens reports whether this node's proxy has the port for HTTP.
 	Listens func(context.Context) bool
-	// AskInstall and AskKeys call Install and KeysFor on another node.
+	// AskInstall and AskKeys are RPCs that call Manager.Install and Manager.KeysFor on another node.
 	AskInstall func(ctx context.Context, node string, index uint64) error
 	AskKeys    func(ctx context.Context, node string, hosts []string) (map[string]routing.Certificate, error)
-	// Dial reaches the hosts of the ingress from outside.
+	// Dial connects to an ingress host name the way an outside client would.
 	Dial func(ctx context.Context, network, address string) (net.Conn, error)
 }
 
-// Manager has one node's part in the certificates.
+// Manager installs certificates on one node, and also obtains them while that node is the leader.
 type Manager struct {
-	cfg         Config
-	lagPatience time.Duration // tests shorten it
+	cfg        Config
+	lagTimeout time.Duration // defaultLagTimeout, except in tests
 
-	registering sync.Mutex   // held while the account is made
-	signing     sync.Mutex   // held while the local CA is made
-	records     locks.ByName // a wildcard and its domain share a TXT record, which a simple hook overwrites
+	registering sync.Mutex   // held while the ACME account is registered or updated
+	signing     sync.Mutex   // held while the local CA is created or renewed
+	txtLocks    locks.ByName // one lock per TXT record: a wildcard and its domain share a record, which a simple DNS hook overwrites
 
-	installing sync.Mutex            // guards what follows
-	unsaved    bool                  // held is newer than Config.File
-	held       *held                 // nil until Config.File is read
-	published  *routing.Certificates // nil: unknown
+	installing sync.Mutex             // guards the fields below
+	unsaved    bool                   // the installed certificates have not been written to Config.File yet
+	installed  *installedCertificates // nil until Config.File is read
+	published  *routing.Certificates  // the certificates that the proxy last received; nil if unknown
 }
 
-// New returns a Manager that does nothing before Run and Lead.
-func New(cfg Config) *Manager { return &Manager{cfg: cfg, lagPatience: defaultLagPatience} }
+// New returns a Manager, which stays idle until Run or Lead is called.
+func New(cfg Config) *Manager { return &Manager{cfg: cfg, lagTimeout: defaultLagTimeout} }
 
-// inputs are the parts of State that certificates depend on. Most entries of the log change none of them.
-type inputs struct {
+// stateInputs are the parts of State that certificates depend on. Most log entries change none of them.
+type stateInputs struct {
 	systems         state.Table[state.System]
 	certificates    state.Table[state.Certificate]
 	secrets         state.Table[state.Secret]
@@ -73,11 +73,11 @@ type inputs struct {
 	settings, local uint64
 }
 
-func inputsOf(s *state.State) inputs {
-	return inputs{s.Systems, s.Certificates, s.Secrets, s.Nodes, s.Cluster.Issuers.Settings.Revision, s.Cluster.Issuers.Local.Revision}
+func stateInputsOf(s *state.State) stateInputs {
+	return stateInputs{s.Systems, s.Certificates, s.Secrets, s.Nodes, s.Cluster.Issuers.Settings.Revision, s.Cluster.Issuers.Local.Revision}
 }
 
-// errInterrupted marks trouble of the cluster itself. The step is repeated, and does not count as a failed attempt.
+// errInterrupted marks a failure of the cluster rather than of the CA. The step is retried, and does not count as a failed attempt.
 var errInterrupted = errors.New("interrupted")
 
 func (m *Manager) propose(ctx context.Context, c state.Command) error {
@@ -87,4 +87,4 @@ func (m *Manager) propose(ctx context.Context, c state.Command) error {
 	return nil
 }
 
-func stamp(t time.Time) string { return t.UTC().Format(time.RFC3339) }
+func formatTime(t time.Time) string { return t.UTC().Format(time.RFC3339) }

@@ -18,6 +18,7 @@ import (
 	"time"
 
 	"github.com/isonomia-mesh/isonomia/internal/net/routing"
+	"github.com/isonomia-mesh/isonomia/internal/testkit"
 	"github.com/isonomia-mesh/isonomia/internal/testkit/acmetest"
 	"github.com/isonomia-mesh/isonomia/model/state"
 	"github.com/isonomia-mesh/isonomia/node/api"
@@ -63,7 +64,7 @@ func TestKeysReachOnlyServingNodesAndLast(t *testing.T) {
 	cfg := w.nodes[worker].cfg
 	cfg.Known = func() *state.State { return &state.State{Cluster: state.Cluster{ID: "test"}, Index: 1} }
 	cfg.Publish = func(_ context.Context, c routing.Certificates) error { published = c; return nil }
-	if err := New(cfg).follow(t.Context()); err != nil || len(published.Certificates) != 1 {
+	if err := New(cfg).syncCertificates(t.Context()); err != nil || len(published.Certificates) != 1 {
 		t.Errorf("after a boot with an old journal: %d certificates, %v", len(published.Certificates), err)
 	}
 
@@ -73,7 +74,7 @@ func TestKeysReachOnlyServingNodesAndLast(t *testing.T) {
 	}
 	cfg.File = t.TempDir() // which cannot be written
 	full := New(cfg)
-	_ = full.follow(t.Context())
+	_ = full.syncCertificates(t.Context())
 	if _, err := full.install(t.Context(), nil); err == nil || len(published.Certificates) != 1 {
 		t.Errorf("with a file that cannot be written: %d certificates, %v", len(published.Certificates), err)
 	}
@@ -209,7 +210,7 @@ func TestCertificateStaysUntilItsSuccessor(t *testing.T) {
 		before := w.s.Load().Certificates.At(next.Name()).Failure.Inputs
 		w.deploy(next)
 		w.await(next.Name(), func(c state.Certificate) bool { return c.Failure.Count > 0 && c.Failure.Inputs != before })
-		w.must(nil, w.nodes[worker].follow(t.Context()))
+		w.must(nil, w.nodes[worker].syncCertificates(t.Context()))
 		if have := w.proxy(worker).Certificates; len(have) != 1 || have[0].Chain != first.Chain {
 			t.Errorf("on the way to %+v the worker has %d certificates", next, len(have))
 		}
@@ -220,7 +221,7 @@ func TestAuthoritiesOfADelegatedRecord(t *testing.T) {
 	t.Parallel()
 	ca := acmetest.Start(t, acmetest.Config{Zone: []string{"_acme-challenge.shop.test. CNAME shop.acme.test.", "shop.test. NS ns.shop.test.", "acme.test. NS ns.acme.test."}})
 	for host, want := range map[string]string{"*.shop.test": "shop.acme.test.[ns.acme.test.:53]", "www.shop.test": "_acme-challenge.www.shop.test.[ns.shop.test.:53]"} {
-		if got := fmt.Sprint(authorities(t.Context(), resolverAt(ca.Resolver), txtRecord(host))); got != want {
+		if got := fmt.Sprint(lookUpNameServers(t.Context(), resolverAt(ca.Resolver), challengeRecordName(host))); got != want {
 			t.Errorf("%s: %s", host, got)
 		}
 	}
@@ -235,7 +236,7 @@ func TestLocalCA(t *testing.T) {
 		issued := w.served("*.shop.localhost", serial)
 		root, err := Root(w.s.Load())
 		w.must(nil, err)
-		leaf, err := leafOf(issued.Chain)
+		leaf, err := parseLeafCertificate(issued.Chain)
 		w.must(nil, err)
 		roots := x509.NewCertPool()
 		roots.AppendCertsFromPEM([]byte(root.Certificate))
@@ -252,9 +253,7 @@ func selfSigned(t testing.TB, from, until int, names ...string) (chain, key stri
 	private, _ := ecdsa.GenerateKey(elliptic.P256(), rand.Reader)
 	template := &x509.Certificate{DNSNames: names, NotBefore: time.Now().AddDate(0, 0, from), NotAfter: time.Now().AddDate(0, 0, until)}
 	der, err := x509.CreateCertificate(rand.Reader, template, template, private.Public(), private)
-	if err != nil {
-		t.Fatal(err)
-	}
+	testkit.Check(t, err)
 	text, _ := keyPEM(private)
 	return chainPEM(der), string(text)
 }
@@ -297,7 +296,7 @@ func FuzzValidate(f *testing.F) {
 	chain, key := selfSigned(f, -1, 1, shop)
 	f.Add([]byte(chain), []byte(key))
 	f.Fuzz(func(t *testing.T, chain, key []byte) {
-		if pair, err := validate(shop, chain, key, time.Now()); err == nil {
+		if pair, err := validateKeyPair(shop, chain, key, time.Now()); err == nil {
 			key, _ = keyPEM(pair.PrivateKey)
 			if _, err := tls.X509KeyPair([]byte(chainPEM(pair.Certificate...)), key); err != nil {
 				t.Errorf("a proxy could not load it: %v", err)
@@ -314,7 +313,7 @@ func TestBadSettings(t *testing.T) {
 		"no certificate": {CA: new("text")}, "a single valid e-mail": {Email: new("a@example.org, b@example.org")}, "IP:PORT": {Resolver: new("ns.test")},
 		"both": {EABKeyID: new("id")}, "the id": {EABKey: "abcd"}, "base64": {EABKeyID: new("id"), EABKey: "?"},
 	} {
-		if _, _, err := changedSettings(state.ACMESettings{}, req); !strings.Contains(fmt.Sprint(err), want) {
+		if _, _, err := applySettingsRequest(state.ACMESettings{}, req); !strings.Contains(fmt.Sprint(err), want) {
 			t.Errorf("%s: %v", want, err)
 		}
 	}

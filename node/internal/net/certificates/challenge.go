@@ -23,14 +23,14 @@ import (
 )
 
 const (
-	installPatience = 30 * time.Second // for a node that is not marked down
-	installTimeout  = 5 * time.Second  // of one request
-	installPause    = 250 * time.Millisecond
-	maxToken        = 256 // bytes
+	installWaitLimit      = 30 * time.Second // how long to wait for a node to install a challenge, unless the node is marked down
+	installRequestTimeout = 5 * time.Second  // timeout of one install request to a node
+	installRetryPause     = 250 * time.Millisecond
+	maxChallengeBytes     = 256 // bytes of an ACME challenge response
 )
 
-// authorize proves to the CA that the host is the cluster's.
-func (j *job) authorize(ctx context.Context, c *client, location string) error {
+// authorize completes an ACME challenge, which proves to the CA that the cluster controls the host name.
+func (j *hostJob) authorize(ctx context.Context, c *acmeClient, location string) error {
 	authz, err := c.GetAuthorization(ctx, c.account, location)
 	if err != nil {
 		return err
@@ -38,13 +38,13 @@ func (j *job) authorize(ctx context.Context, c *client, location string) error {
 	kind, present, doubt := acme.ChallengeTypeHTTP01, j.presentHTTP, ""
 	if !j.Need.ByHTTP() {
 		kind, present = acme.ChallengeTypeDNS01, j.presentDNS
-		defer j.records.Lock(txtRecord(j.host))()
+		defer j.txtLocks.Lock(challengeRecordName(j.host))()
 	}
-	switch i := slices.IndexFunc(authz.Challenges, func(ch acme.Challenge) bool { return ch.Type == kind && len(ch.KeyAuthorization) <= maxToken }); {
+	switch i := slices.IndexFunc(authz.Challenges, func(ch acme.Challenge) bool { return ch.Type == kind && len(ch.KeyAuthorization) <= maxChallengeBytes }); {
 	case authz.Status != acme.StatusPending:
 	case i < 0:
-		return as(plan.SetbackRejected, fmt.Errorf("the CA does not offer the challenge %s", kind))
-	case authz.Challenges[i].Status == acme.StatusPending: // else an earlier leader has told the CA
+		return withFailureKind(plan.SetbackRejected, fmt.Errorf("the CA does not offer the challenge %s", kind))
+	case authz.Challenges[i].Status == acme.StatusPending: // in any other status, an earlier leader has already asked the CA to validate
 		if doubt, err = present(ctx, authz.Challenges[i]); err != nil {
 			return err
 		}
@@ -55,14 +55,14 @@ func (j *job) authorize(ctx context.Context, c *client, location string) error {
 	if authz, err = c.PollAuthorization(ctx, c.account, authz); authz.Status == acme.StatusPending {
 		return err
 	}
-	if err = plainly(err); err != nil && doubt != "" {
+	if err = simplifyACMEError(err); err != nil && doubt != "" {
 		err = fmt.Errorf("%s, and %w", doubt, err)
 	}
-	return cmp.Or(j.cleanUp(ctx), as(plan.SetbackValidation, err))
+	return cmp.Or(j.cleanUp(ctx), withFailureKind(plan.SetbackValidation, err))
 }
 
-// announce records a challenge before anything acts on it, so that any leader can clean it up.
-func (j *job) announce(ctx context.Context, ch state.ACMEChallenge) error {
+// recordChallenge commits a challenge to State before anything acts on it, so that any later leader can clean it up.
+func (j *hostJob) recordChallenge(ctx context.Context, ch state.ACMEChallenge) error {
 	if have := j.Have.Challenge; have.Answer != ch.Answer || have.Hook != ch.Hook || !reflect.DeepEqual(have.Provider, ch.Provider) {
 		if err := j.cleanUp(ctx); err != nil {
 			return err
@@ -70,11 +70,11 @@ func (j *job) announce(ctx context.Context, ch state.ACMEChallenge) error {
 	}
 	next := j.Have
 	next.Challenge = ch
-	return j.record(ctx, next)
+	return j.commit(ctx, next)
 }
 
-// cleanUp withdraws the challenge. A record that stays does no harm, so a failing hook holds up nothing.
-func (j *job) cleanUp(ctx context.Context) error {
+// cleanUp withdraws the ACME challenge. A leftover TXT record is harmless, so a failure to delete it is only reported.
+func (j *hostJob) cleanUp(ctx context.Context) error {
 	next := j.Have
 	if record := next.Challenge.Record; record != "" {
 		if err := j.writeRecord(ctx, (*dnsprovider.Name).CleanUp); err != nil && ctx.Err() == nil {
@@ -82,12 +82,12 @@ func (j *job) cleanUp(ctx context.Context) error {
 		}
 	}
 	next.Challenge = state.ACMEChallenge{}
-	return j.record(ctx, next)
+	return j.commit(ctx, next)
 }
 
-// presentHTTP returns when the CA may look. doubt says why it might not find the answer.
-func (j *job) presentHTTP(ctx context.Context, ch acme.Challenge) (doubt string, err error) {
-	if err := j.announce(ctx, state.ACMEChallenge{Token: ch.Token, Answer: ch.KeyAuthorization}); err != nil {
+// presentHTTP publishes an HTTP-01 challenge, and returns when the CA may validate it. doubt says why the validation might fail.
+func (j *hostJob) presentHTTP(ctx context.Context, ch acme.Challenge) (doubt string, err error) {
+	if err := j.recordChallenge(ctx, state.ACMEChallenge{Token: ch.Token, Answer: ch.KeyAuthorization}); err != nil {
 		return "", err
 	}
 	ready, lacking := j.awaitNodes(ctx)
@@ -100,16 +100,16 @@ func (j *job) presentHTTP(ctx context.Context, ch acme.Challenge) (doubt string,
 	if f := j.Have.Failure; f.Count > 0 && (j.Have.Requested || time.Since(f.Since) > plan.DNSPatience) {
 		return doubt, nil
 	}
-	// A proxy outlives its agent. If it told the CA that there is no such token, the order would be lost.
+	// A proxy keeps running without its agent, and then lacks the token. If such a proxy answered the CA, the order would fail.
 	addresses, _ := LookUp(ctx, j.s, j.host)
-	if denying := j.visitAll(ctx, addresses, routing.Challenge{Token: ch.Token, Answer: ch.KeyAuthorization})[answersOtherwise]; len(denying) > 0 {
+	if denying := j.probeAddresses(ctx, addresses, routing.Challenge{Token: ch.Token, Answer: ch.KeyAuthorization})[probeWrongResponse]; len(denying) > 0 {
 		return "", fmt.Errorf("%s, and %s answers requests without that response", doubt, denying[0])
 	}
 	return doubt, nil
 }
 
-// awaitNodes waits until the proxies that serve the host follow the present State. It names the nodes of which that is not known.
-func (j *job) awaitNodes(ctx context.Context) (ready int, lacking []string) {
+// awaitNodes waits until the proxies that serve the host have applied the current State. lacking names the nodes that did not confirm it.
+func (j *hostJob) awaitNodes(ctx context.Context) (ready int, lacking []string) {
 	s := j.cfg.Known()
 	var serving []string
 	for id, n := range s.Nodes.All() {
@@ -134,13 +134,13 @@ func (m *Manager) awaitNode(ctx context.Context, id string, index uint64) bool {
 	defer giveUp()
 	watch.Go(func() {
 		defer giveUp()
-		wait.Retry(ctx, installPatience, installPause, func() bool { return m.cfg.Known().Nodes.At(id).Down })
+		wait.Retry(ctx, installWaitLimit, installRetryPause, func() bool { return m.cfg.Known().Nodes.At(id).Down })
 	})
-	return wait.Retry(ctx, installPatience, installPause, func() bool {
+	return wait.Retry(ctx, installWaitLimit, installRetryPause, func() bool {
 		if id == m.cfg.Node {
 			return m.Install(ctx, index) == nil
 		}
-		ctx, cancel := context.WithTimeout(ctx, installTimeout)
+		ctx, cancel := context.WithTimeout(ctx, installRequestTimeout)
 		defer cancel()
 		return m.cfg.AskInstall(ctx, id, index) == nil
 	})

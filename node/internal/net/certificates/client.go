@@ -24,13 +24,13 @@ import (
 )
 
 const (
-	requestTimeout = 30 * time.Second
-	maxAnswer      = 1 << 20 // bytes
-	maxListed      = 200     // requests in search of a lost order
+	requestTimeout   = 30 * time.Second
+	maxResponseBytes = 1 << 20 // bytes of a response from the CA
+	maxOrderLookups  = 200     // limits the pages and orders that findOrder requests
 )
 
-// client talks to the CA for one step. It keeps the last answer, because acmez hides Retry-After and lists of orders.
-type client struct {
+// acmeClient talks to the CA during one step. It keeps the last response, because the acmez library hides Retry-After and order lists.
+type acmeClient struct {
 	acme.Client
 	transport *http.Transport
 	account   acme.Account
@@ -39,14 +39,14 @@ type client struct {
 	header http.Header
 	body   []byte
 
-	firstMisses  map[string]time.Time // by URL: since when the CA has not found it
-	missingSince time.Time            // that time for the last request; zero unless lag explains the answer
+	firstMisses  map[string]time.Time // by URL: when the CA first answered "not found" or "order not ready"
+	missingSince time.Time            // the firstMisses entry of the last request; zero unless the CA's replication lag may explain the response
 	finalized    bool                 // the CA may have begun to issue the certificate
 	issued       bool                 // the CA has said that the order is valid
 }
 
-func newClient(directory, roots string) *client {
-	c := &client{transport: &http.Transport{Proxy: http.ProxyFromEnvironment, TLSClientConfig: &tls.Config{}}}
+func newClient(directory, roots string) *acmeClient {
+	c := &acmeClient{transport: &http.Transport{Proxy: http.ProxyFromEnvironment, TLSClientConfig: &tls.Config{}}}
 	c.firstMisses = map[string]time.Time{}
 	if roots != "" {
 		c.transport.TLSClientConfig.RootCAs = x509.NewCertPool()
@@ -56,10 +56,10 @@ func newClient(directory, roots string) *client {
 	return c
 }
 
-func (c *client) close() { c.transport.CloseIdleConnections() }
+func (c *acmeClient) close() { c.transport.CloseIdleConnections() }
 
 // RoundTrip implements http.RoundTripper.
-func (c *client) RoundTrip(req *http.Request) (*http.Response, error) {
+func (c *acmeClient) RoundTrip(req *http.Request) (*http.Response, error) {
 	c.status, c.header, c.body = 0, nil, nil
 	c.missingSince = time.Time{}
 	resp, err := c.transport.RoundTrip(req)
@@ -67,7 +67,7 @@ func (c *client) RoundTrip(req *http.Request) (*http.Response, error) {
 		return nil, err
 	}
 	defer resp.Body.Close()
-	if c.body, err = io.ReadAll(io.LimitReader(resp.Body, maxAnswer)); err != nil {
+	if c.body, err = io.ReadAll(io.LimitReader(resp.Body, maxResponseBytes)); err != nil {
 		return nil, err
 	}
 	c.status, c.header, resp.Body = resp.StatusCode, resp.Header, io.NopCloser(bytes.NewReader(c.body))
@@ -75,19 +75,19 @@ func (c *client) RoundTrip(req *http.Request) (*http.Response, error) {
 	return resp, nil
 }
 
-// busy reports whether the last answer asks to come back later.
-func (c *client) busy() bool {
+// isCABusy reports whether the CA's last response asks the client to retry later.
+func (c *acmeClient) isCABusy() bool {
 	return c.status == http.StatusTooManyRequests || c.status == http.StatusServiceUnavailable
 }
 
-// explain gives the error of the last request its kind.
-func (c *client) explain(err error) *setbackError {
-	if e, explained := errors.AsType[*setbackError](err); explained {
-		return &setbackError{kind: e.kind, err: err, until: e.until}
+// classifyError decides what kind of failure the last request's error is, and when a retry is allowed.
+func (c *acmeClient) classifyError(err error) *attemptError {
+	if e, explained := errors.AsType[*attemptError](err); explained {
+		return &attemptError{kind: e.kind, err: err, until: e.until}
 	}
-	e := &setbackError{err: plainly(err)}
+	e := &attemptError{err: simplifyACMEError(err)}
 	switch after := c.header.Get("Retry-After"); {
-	case c.busy():
+	case c.isCABusy():
 		if seconds, err := strconv.ParseUint(after, 10, 32); err == nil {
 			e.until = time.Now().Add(time.Duration(seconds) * time.Second)
 		} else {
@@ -99,11 +99,11 @@ func (c *client) explain(err error) *setbackError {
 	return e
 }
 
-// plainly strips what acmez wraps around the cause.
-func plainly(err error) error {
+// simplifyACMEError strips the wrapping that the acmez library adds, and words the cause for users.
+func simplifyACMEError(err error) error {
 	if p, ok := errors.AsType[acme.Problem](err); ok {
 		said := fmt.Errorf("the CA says: %s (%s)", p.Detail, strings.TrimPrefix(p.Type, acme.ProblemTypeNamespace))
-		if p.Type == acme.ProblemTypeConnection { // a node passes its own firewall, so its check beforehand has not noticed
+		if p.Type == acme.ProblemTypeConnection { // a node's own firewall does not block the node itself, so the earlier check missed the closed port
 			return fmt.Errorf("%w; open port 80 at your provider, and on the nodes, as with: %s", said, health.OpenPortCommand(health.UsualFirewall, "80/tcp"))
 		}
 		return said
@@ -114,16 +114,16 @@ func plainly(err error) error {
 	return err
 }
 
-// findOrder returns the account's open order for an identifier; a zero one if the CA lists none. Let's Encrypt has no such
-// list, but answers a repeated order with the first one.
-func (c *client) findOrder(ctx context.Context, id acme.Identifier) (acme.Order, error) {
+// findOrder returns the account's open order for an identifier, or a zero Order if the CA lists none. Let's Encrypt does not list orders, but answers
+// a duplicate order with the existing one.
+func (c *acmeClient) findOrder(ctx context.Context, id acme.Identifier) (acme.Order, error) {
 	account, err := c.GetAccount(ctx, c.account)
 	if err != nil {
 		return acme.Order{}, err
 	}
 	var orders []string
 	nextPage := regexp.MustCompile(`<([^>]+)>;\s*rel="next"`)
-	for page, n := account.Orders, 0; page != "" && n < maxListed; n++ {
+	for page, n := account.Orders, 0; page != "" && n < maxOrderLookups; n++ {
 		var list struct {
 			Orders []string `json:"orders"`
 		}
@@ -135,7 +135,7 @@ func (c *client) findOrder(ctx context.Context, id acme.Identifier) (acme.Order,
 			page = link[1]
 		}
 	}
-	for _, location := range slices.Backward(orders[max(0, len(orders)-maxListed):]) {
+	for _, location := range slices.Backward(orders[max(0, len(orders)-maxOrderLookups):]) {
 		o, err := c.GetOrder(ctx, c.account, acme.Order{Location: location})
 		if err == nil && (o.Status == acme.StatusPending || o.Status == acme.StatusReady) && slices.Equal(o.Identifiers, []acme.Identifier{id}) {
 			return o, nil

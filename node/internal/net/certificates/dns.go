@@ -27,11 +27,11 @@ import (
 
 const (
 	lookUpTimeout = 10 * time.Second
-	visitTimeout  = 3 * time.Second
+	probeTimeout  = 3 * time.Second
 	dnsPort       = 53
 )
 
-// resolverAt returns a resolver that asks only one server; for "" the machine's.
+// resolverAt returns a resolver that queries only the given DNS server, or the machine's default resolver if server is empty.
 func resolverAt(server string) *net.Resolver {
 	if server == "" {
 		return net.DefaultResolver
@@ -41,7 +41,7 @@ func resolverAt(server string) *net.Resolver {
 	}}
 }
 
-// LookUp returns the sorted addresses of a host, by the resolver of the settings. That it has none is no error.
+// LookUp returns the sorted IP addresses of a host, using the resolver from the certificate settings. A host without addresses is not an error.
 func LookUp(ctx context.Context, s *state.State, host string) ([]netip.Addr, error) {
 	ctx, cancel := context.WithTimeout(ctx, lookUpTimeout)
 	defer cancel()
@@ -56,22 +56,22 @@ func LookUp(ctx context.Context, s *state.State, host string) ([]netip.Addr, err
 	return addresses[:min(len(addresses), state.MaxHostAddresses)], err
 }
 
-// checkDNS records whether the host leads to the cluster. A resolver that fails says nothing about that.
-func (j *job) checkDNS(ctx context.Context) error {
+// checkDNS records in State whether the host name resolves to the cluster. If the lookup itself fails, nothing is recorded.
+func (j *hostJob) checkDNS(ctx context.Context) error {
 	if addresses, err := LookUp(ctx, j.s, j.host); err != nil {
 		j.cfg.Log.Warn("cannot check the DNS record of a host", "host", j.host, "err", err)
-	} else if err := j.record(ctx, j.WithDNS(j.dnsFault(ctx, addresses))); err != nil {
+	} else if err := j.commit(ctx, j.WithDNS(j.describeDNSProblem(ctx, addresses))); err != nil {
 		return err
 	}
 	j.DNSChecked = time.Now()
 	return nil
 }
 
-func (j *job) dnsFault(ctx context.Context, addresses []netip.Addr) string {
+func (j *hostJob) describeDNSProblem(ctx context.Context, addresses []netip.Addr) string {
 	if len(addresses) == 0 {
 		return j.host + " has no A or AAAA record"
 	}
-	if addresses[0].IsLoopback() { // /etc/hosts often says so of the machine's own name, and hides the real record
+	if addresses[0].IsLoopback() { // /etc/hosts often maps the machine's own name to loopback, which hides the real record
 		return ""
 	}
 	if !slices.ContainsFunc(addresses, func(a netip.Addr) bool { return plan.CAMayReach(j.Need.Origin, a) }) {
@@ -85,62 +85,62 @@ func (j *job) dnsFault(ctx context.Context, addresses []netip.Addr) string {
 	if len(addresses) == 0 {
 		return ""
 	}
-	if j.Have.DNS.Fault == "" { // the host may be new to them
+	if j.Have.DNS.Fault == "" { // the nodes may not know this host name yet
 		j.awaitNodes(ctx)
 	}
-	switch found := j.visitAll(ctx, addresses, beacon(j.s, j.host)); {
-	case len(found[answersOtherwise]) > 0:
-		return fmt.Sprintf("%s points to %s, where another server answers", j.host, strings.Join(found[answersOtherwise], ", "))
-	case len(found[answersNot]) > 0:
-		return fmt.Sprintf("%s points to %s, where port 80 does not answer", j.host, strings.Join(found[answersNot], ", "))
+	switch found := j.probeAddresses(ctx, addresses, hostBeacon(j.s, j.host)); {
+	case len(found[probeWrongResponse]) > 0:
+		return fmt.Sprintf("%s points to %s, where another server answers", j.host, strings.Join(found[probeWrongResponse], ", "))
+	case len(found[probeNoResponse]) > 0:
+		return fmt.Sprintf("%s points to %s, where port 80 does not answer", j.host, strings.Join(found[probeNoResponse], ", "))
 	}
 	return ""
 }
 
-// beacon is a standing challenge, by which the leader recognises the nodes of a host behind a balancer or NAT.
-func beacon(s *state.State, host string) routing.Challenge {
+// hostBeacon returns a permanent HTTP challenge, which the leader requests to recognise a host's nodes behind a load balancer or NAT.
+func hostBeacon(s *state.State, host string) routing.Challenge {
 	sum := sha256.Sum256([]byte(s.Cluster.ID + " " + host))
 	return routing.Challenge{Token: fmt.Sprintf("isonomia-%x", sum[:16]), Answer: base64.RawURLEncoding.EncodeToString(sum[16:])}
 }
 
-// finding is what a CA would meet at an address.
-type finding int
+// probeResult says how an IP address responds to a request for an HTTP challenge.
+type probeResult int
 
 const (
-	answersNot finding = iota
-	answersOtherwise
-	answersRightly
+	probeNoResponse probeResult = iota
+	probeWrongResponse
+	probeCorrectResponse
 )
 
-func (j *job) visitAll(ctx context.Context, addresses []netip.Addr, ch routing.Challenge) map[finding][]string {
-	findings := make([]finding, len(addresses))
+func (j *hostJob) probeAddresses(ctx context.Context, addresses []netip.Addr, ch routing.Challenge) map[probeResult][]string {
+	findings := make([]probeResult, len(addresses))
 	var visits sync.WaitGroup
 	for i, address := range addresses {
-		visits.Go(func() { findings[i] = j.visit(ctx, address, ch) })
+		visits.Go(func() { findings[i] = j.probeAddress(ctx, address, ch) })
 	}
 	visits.Wait()
-	found := map[finding][]string{}
+	found := map[probeResult][]string{}
 	for i, f := range findings {
 		found[f] = append(found[f], addresses[i].String())
 	}
 	return found
 }
 
-// visit stays at one address and shuns link-local ones, because a deployer chooses where the name points. It follows only the
-// redirect of its URL to HTTPS, and like a CA takes any certificate there.
-func (j *job) visit(ctx context.Context, address netip.Addr, ch routing.Challenge) finding {
-	ctx, cancel := context.WithTimeout(ctx, visitTimeout)
+// probeAddress requests an HTTP challenge from one IP address. A deployer controls where the host name points, so the probe refuses link-local
+// addresses and follows only a redirect of the same URL to HTTPS. Like a CA, it accepts any certificate there.
+func (j *hostJob) probeAddress(ctx context.Context, address netip.Addr, ch routing.Challenge) probeResult {
+	ctx, cancel := context.WithTimeout(ctx, probeTimeout)
 	defer cancel()
 	place := j.host + routing.ChallengePath + ch.Token
 	req, err := http.NewRequestWithContext(ctx, http.MethodGet, "http://"+place, nil)
 	if err != nil || !address.IsGlobalUnicast() {
-		return answersNot
+		return probeNoResponse
 	}
 	client := http.Client{
 		Transport: &http.Transport{DisableKeepAlives: true, TLSClientConfig: &tls.Config{InsecureSkipVerify: true},
 			DialContext: func(_ context.Context, network, to string) (net.Conn, error) {
 				_, port, _ := net.SplitHostPort(to)
-				return j.cfg.Dial(ctx, network, net.JoinHostPort(address.String(), port)) // the transport's own context outlives the request
+				return j.cfg.Dial(ctx, network, net.JoinHostPort(address.String(), port)) // uses the outer ctx, because the transport's own context outlives the request
 			}},
 		CheckRedirect: func(next *http.Request, via []*http.Request) error {
 			if len(via) > 1 || strings.Replace(next.URL.String(), ":443/", "/", 1) != "https://"+place {
@@ -151,24 +151,24 @@ func (j *job) visit(ctx context.Context, address netip.Addr, ch routing.Challeng
 	}
 	resp, err := client.Do(req)
 	if failed, ok := errors.AsType[*url.Error](err); ok && strings.HasPrefix(failed.URL, "https:") {
-		return answersOtherwise // port 80 has answered
+		return probeWrongResponse // port 80 has answered
 	} else if err != nil {
-		return answersNot
+		return probeNoResponse
 	}
 	defer resp.Body.Close()
-	if body, _ := io.ReadAll(io.LimitReader(resp.Body, maxToken)); string(bytes.TrimSpace(body)) != ch.Answer {
-		return answersOtherwise
+	if body, _ := io.ReadAll(io.LimitReader(resp.Body, maxChallengeBytes)); string(bytes.TrimSpace(body)) != ch.Answer {
+		return probeWrongResponse
 	}
-	return answersRightly
+	return probeCorrectResponse
 }
 
-// propagated reports whether the configured resolver, or else every name server of the zone, has a TXT record.
-func (j *job) propagated(ctx context.Context, record, value string) bool {
+// isTXTPropagated reports whether the configured resolver returns the TXT record. Without one, it asks every name server of the zone.
+func (j *hostJob) isTXTPropagated(ctx context.Context, record, value string) bool {
 	ctx, cancel := context.WithTimeout(ctx, lookUpTimeout)
 	defer cancel()
 	servers := []string{j.s.Cluster.Issuers.Settings.Resolver}
-	if servers[0] == "" { // the machine's resolver would remember that the record was missing
-		record, servers = authorities(ctx, net.DefaultResolver, record)
+	if servers[0] == "" { // the machine's resolver would cache a "no such record" answer
+		record, servers = lookUpNameServers(ctx, net.DefaultResolver, record)
 	}
 	return len(servers) > 0 && !slices.ContainsFunc(servers, func(server string) bool {
 		values, _ := resolverAt(server).LookupTXT(ctx, record)
@@ -176,8 +176,8 @@ func (j *job) propagated(ctx context.Context, record, value string) bool {
 	})
 }
 
-// authorities follows a CNAME, and returns its target with the name servers of that.
-func authorities(ctx context.Context, resolver *net.Resolver, name string) (target string, servers []string) {
+// lookUpNameServers follows a CNAME, and returns the target name with the authoritative name servers of its zone.
+func lookUpNameServers(ctx context.Context, resolver *net.Resolver, name string) (target string, servers []string) {
 	target, _ = resolver.LookupCNAME(ctx, name)
 	target = cmp.Or(target, name)
 	for zone := target; zone != "" && len(servers) == 0; _, zone, _ = strings.Cut(zone, ".") {

@@ -25,13 +25,13 @@ import (
 )
 
 const (
-	hostsPerRequest = 32 // so that the largest certificates fit into an answer
+	hostsPerRequest = 32 // small enough that the largest certificates fit into one response
 	askKeysTimeout  = 10 * time.Second
 )
 
-// held is what Config.File has.
-type held struct {
-	// Epoch and Index are those of the State that it follows. After a power cut the node may begin with an older one.
+// installedCertificates is the content of Config.File.
+type installedCertificates struct {
+	// Epoch and Index identify the State that these certificates come from. After a power cut, the node may start with an older State.
 	Epoch uint64                         `json:"epoch"`
 	Index uint64                         `json:"index"`
 	Hosts map[string]routing.Certificate `json:"hosts"`
@@ -42,18 +42,18 @@ func (m *Manager) Run(ctx context.Context) error {
 	changed, stop := m.cfg.Replica.Watch()
 	defer stop()
 	pauses := wait.Backoff{First: 100 * time.Millisecond, Most: 30 * time.Second}
-	var seen inputs
+	var seen stateInputs
 	var retry, failing time.Time
 	for ; ctx.Err() == nil; wait.Until(ctx, retry, changed) {
 		s, began := m.cfg.Known(), time.Now()
-		if inputsOf(s) == seen && (retry.IsZero() || began.Before(retry)) {
+		if stateInputsOf(s) == seen && (retry.IsZero() || began.Before(retry)) {
 			continue
 		}
-		seen = inputsOf(s)
-		if err := m.follow(ctx); err == nil {
+		seen = stateInputsOf(s)
+		if err := m.syncCertificates(ctx); err == nil {
 			retry, failing = time.Time{}, time.Time{}
 			pauses.Reset()
-		} else if retry, failing = time.Now().Add(pauses.Next()), cmp.Or(failing, began); began.Sub(failing) > installPatience {
+		} else if retry, failing = time.Now().Add(pauses.Next()), cmp.Or(failing, began); began.Sub(failing) > installWaitLimit {
 			m.cfg.Emit(api.Event{Kind: api.EventCertificateFailed, Message: "this node cannot install certificates: " + err.Error()})
 			failing = began.Add(time.Hour)
 		}
@@ -62,8 +62,8 @@ func (m *Manager) Run(ctx context.Context) error {
 	return nil
 }
 
-// follow installs what the node has before it asks for more, so that a silent manager holds up no challenge.
-func (m *Manager) follow(ctx context.Context) error {
+// syncCertificates installs what the node already has before it fetches missing keys, so that an unresponsive manager delays no challenge.
+func (m *Manager) syncCertificates(ctx context.Context) error {
 	lacking, err := m.install(ctx, nil)
 	if len(lacking) == 0 {
 		return err
@@ -78,39 +78,40 @@ func (m *Manager) follow(ctx context.Context) error {
 	return err
 }
 
-// Install returns once this node's proxy answers the challenges that State has at an index.
+// Install returns once this node's proxy answers the ACME challenges that State contains at the given log index.
 func (m *Manager) Install(ctx context.Context, index uint64) error {
 	if _, err := m.cfg.Replica.Wait(ctx, index); err != nil {
 		return err
 	}
 	_, err := m.install(ctx, nil)
-	if err == nil && !m.cfg.Listens(ctx) { // the web server that it replaces would tell the CA that there is no such token
+	if err == nil && !m.cfg.Listens(ctx) { // another web server may still have the port, and would answer the CA's challenge wrongly
 		return errors.New("the ingress does not listen yet")
 	}
 	return err
 }
 
-// install returns the hosts whose newest key the node lacks. They keep the certificates that they have.
+// install saves the node's certificates and sends them to the proxy. It returns the hosts whose newest key is missing; these keep their old
+// certificate.
 func (m *Manager) install(ctx context.Context, fetched map[string]routing.Certificate) (lacking []string, err error) {
 	m.installing.Lock()
 	defer m.installing.Unlock()
-	if m.held == nil {
-		m.held = m.readHeld()
+	if m.installed == nil {
+		m.installed = m.loadInstalled()
 	}
 	s := m.cfg.Known()
-	if s.Cluster.ID == "" || cmp.Or(cmp.Compare(s.Cluster.Epoch, m.held.Epoch), cmp.Compare(s.Index, m.held.Index)) < 0 {
-		return nil, m.publish(ctx, m.held.Hosts, nil, nil)
+	if s.Cluster.ID == "" || cmp.Or(cmp.Compare(s.Cluster.Epoch, m.installed.Epoch), cmp.Compare(s.Index, m.installed.Index)) < 0 {
+		return nil, m.publishToProxy(ctx, m.installed.Hosts, nil, nil)
 	}
-	next := &held{Epoch: s.Cluster.Epoch, Index: s.Index, Hosts: map[string]routing.Certificate{}}
+	next := &installedCertificates{Epoch: s.Cluster.Epoch, Index: s.Index, Hosts: map[string]routing.Certificate{}}
 	var challenges []routing.Challenge
 	if slices.ContainsFunc(serving.KeptHosts(s), func(k serving.Kept) bool { return s.Nodes.At(m.cfg.Node).Serves(k.System, k.Ingress) }) {
 		challenges = append(challenges, routing.NodeBeacon(s, m.cfg.Node))
 	}
-	needs := servedBy(s, m.cfg.Node)
+	needs := hostsServedBy(s, m.cfg.Node)
 	for _, host := range state.SortedKeys(needs) {
-		c, have := s.Certificates.At(host), m.held.Hosts[host]
+		c, have := s.Certificates.At(host), m.installed.Hosts[host]
 		if needs[host].ByHTTP() {
-			challenges = append(challenges, beacon(s, host))
+			challenges = append(challenges, hostBeacon(s, host))
 		}
 		if c.Challenge.Token != "" {
 			challenges = append(challenges, routing.Challenge{Token: c.Challenge.Token, Answer: c.Challenge.Answer})
@@ -124,11 +125,11 @@ func (m *Manager) install(ctx context.Context, fetched map[string]routing.Certif
 			next.Hosts[host] = have
 		}
 	}
-	keepUnderWildcards(s, m.cfg.Node, m.held.Hosts, next.Hosts)
-	return lacking, errors.Join(m.hold(next), m.publish(ctx, next.Hosts, challenges, lacking))
+	keepUnderWildcards(s, m.cfg.Node, m.installed.Hosts, next.Hosts)
+	return lacking, errors.Join(m.saveInstalled(next), m.publishToProxy(ctx, next.Hosts, challenges, lacking))
 }
 
-// keepUnderWildcards keeps the certificate of a host that a wildcard of its system has replaced, until that has one.
+// keepUnderWildcards keeps a host's certificate after a wildcard host of the same system has replaced it, until the wildcard has a certificate.
 func keepUnderWildcards(s *state.State, node string, had, next map[string]routing.Certificate) {
 	needs := plan.CertificateNeeds(s)
 	for host, c := range had {
@@ -140,10 +141,10 @@ func keepUnderWildcards(s *state.State, node string, had, next map[string]routin
 	}
 }
 
-func (m *Manager) publish(ctx context.Context, hosts map[string]routing.Certificate, challenges []routing.Challenge, lacking []string) error {
+func (m *Manager) publishToProxy(ctx context.Context, hosts map[string]routing.Certificate, challenges []routing.Challenge, lacking []string) error {
 	all := &routing.Certificates{Challenges: challenges}
 	for _, host := range lacking {
-		if hosts[host].Chain == "" { // an earlier one still serves
+		if hosts[host].Chain == "" { // a host that still has an older certificate is not reported as lacking one
 			all.Lacking = append(all.Lacking, host)
 		}
 	}
@@ -161,21 +162,21 @@ func (m *Manager) publish(ctx context.Context, hosts map[string]routing.Certific
 	return nil
 }
 
-func (m *Manager) readHeld() *held {
+func (m *Manager) loadInstalled() *installedCertificates {
 	durable.Sweep(m.cfg.File)
-	var h held
+	var h installedCertificates
 	text, err := os.ReadFile(m.cfg.File)
 	if errors.Is(err, fs.ErrNotExist) {
-		m.published = &routing.Certificates{} // a node without an ingress writes nothing
+		m.published = &routing.Certificates{} // so that a node without an ingress never writes a certificate file
 	} else if err = cmp.Or(err, json.Unmarshal(text, &h)); err != nil {
 		m.cfg.Log.Warn("cannot read the saved certificates, so they are fetched again", "file", m.cfg.File, "err", err)
-		return &held{}
+		return &installedCertificates{}
 	}
 	return &h
 }
 
-func (m *Manager) hold(next *held) error {
-	if !m.unsaved && maps.EqualFunc(next.Hosts, m.held.Hosts, func(a, b routing.Certificate) bool { return a.Chain == b.Chain }) {
+func (m *Manager) saveInstalled(next *installedCertificates) error {
+	if !m.unsaved && maps.EqualFunc(next.Hosts, m.installed.Hosts, func(a, b routing.Certificate) bool { return a.Chain == b.Chain }) {
 		return nil
 	}
 	text, err := json.Marshal(next)
@@ -183,11 +184,11 @@ func (m *Manager) hold(next *held) error {
 		return err
 	}
 	err = durable.WriteFile(m.cfg.File, text, 0o600)
-	m.held, m.unsaved = next, err != nil // a full disk must not bring the old certificates back
+	m.installed, m.unsaved = next, err != nil // even if the write failed: a full disk must not bring the old certificates back
 	return err
 }
 
-// fetchKeys needs no leader: any raft server can decrypt. All are asked at once, because some may be dead or behind.
+// fetchKeys gets private keys from any raft server, so it needs no leader. It asks all servers at once, because some may be dead or behind.
 func (m *Manager) fetchKeys(ctx context.Context, hosts []string) map[string]routing.Certificate {
 	if own, err := m.KeysFor(m.cfg.Node, hosts); err == nil {
 		return own
@@ -208,25 +209,25 @@ func (m *Manager) fetchKeys(ctx context.Context, hosts []string) map[string]rout
 	return found
 }
 
-// KeysFor returns the certificates and keys of those of the hosts that a node serves. Only a raft server can.
+// KeysFor returns the certificates and private keys of the given hosts, omitting hosts that node does not serve. It works only on a raft server.
 func (m *Manager) KeysFor(node string, hosts []string) (map[string]routing.Certificate, error) {
 	s := m.cfg.Known()
 	keys, err := m.cfg.Keys(s.Cluster)
 	if err != nil {
 		return nil, err
 	}
-	served, found := servedBy(s, node), map[string]routing.Certificate{}
+	served, found := hostsServedBy(s, node), map[string]routing.Certificate{}
 	for _, host := range hosts[:min(len(hosts), hostsPerRequest)] {
 		issued := s.Certificates.At(host).Issued
-		if key := keyring.Keys(keys).Open(issued.Key, forHost(host)); key != nil && served[host].Host != "" {
+		if key := keyring.Keys(keys).Open(issued.Key, hostKeyPurpose(host)); key != nil && served[host].Host != "" {
 			found[host] = routing.Certificate{Hosts: []string{host}, Chain: issued.Chain, Key: string(key)}
 		}
 	}
 	return found, nil
 }
 
-// servedBy leaves out a host that has changed systems, until the leader has decided what it may keep.
-func servedBy(s *state.State, node string) map[string]plan.CertificateNeed {
+// hostsServedBy returns the HTTPS hosts of a node. It omits a host that has moved to another system, until the leader has updated the host's record.
+func hostsServedBy(s *state.State, node string) map[string]plan.CertificateNeed {
 	needs := plan.CertificateNeeds(s)
 	n, member := s.Nodes.Get(node)
 	maps.DeleteFunc(needs, func(host string, need plan.CertificateNeed) bool {

@@ -17,63 +17,63 @@ import (
 	"github.com/isonomia-mesh/isonomia/node/secrets"
 )
 
-const maxReason = 600 // bytes
+const maxReasonBytes = 600 // bytes of a failure reason
 
-// job is one step for one host.
-type job struct {
+// hostJob runs one step, such as a DNS check or an ACME order, for the certificate of one host.
+type hostJob struct {
 	*Manager
 	plan.CertificateCase
 	host   string
 	step   plan.CertificateStep
-	s      *state.State // on which the step was decided
+	s      *state.State // the State from which the step was decided
 	keys   keyring.Keys
 	cancel func()
 }
 
-// setbackError says how an attempt has failed. Any other error is a plan.SetbackPassing.
-type setbackError struct {
+// attemptError classifies a failed attempt to obtain a certificate. Any other error counts as temporary (plan.SetbackPassing).
+type attemptError struct {
 	kind  plan.Setback
 	err   error
-	until time.Time // before which no attempt can succeed
+	until time.Time // no retry can succeed before this time
 }
 
-func (e *setbackError) Error() string { return e.err.Error() }
-func (e *setbackError) Unwrap() error { return e.err }
+func (e *attemptError) Error() string { return e.err.Error() }
+func (e *attemptError) Unwrap() error { return e.err }
 
-// as gives an error a kind, unless it has one.
-func as(kind plan.Setback, err error) error {
-	if _, has := errors.AsType[*setbackError](err); has || err == nil {
+// withFailureKind wraps err in an attemptError of the given kind, unless err is nil or already classified.
+func withFailureKind(kind plan.Setback, err error) error {
+	if _, has := errors.AsType[*attemptError](err); has || err == nil {
 		return err
 	}
-	return &setbackError{kind: kind, err: err}
+	return &attemptError{kind: kind, err: err}
 }
 
-func (j *job) waitsForOthers() bool {
+func (j *hostJob) waitsForExternalService() bool {
 	return j.Need.Source == state.FromACME && j.step != plan.CertificateTidy
 }
 
-func (j *job) run(ctx context.Context) error {
+func (j *hostJob) run(ctx context.Context) error {
 	switch j.step {
 	case plan.CertificateTidy:
-		return j.record(ctx, j.Tidied())
+		return j.commit(ctx, j.Tidied())
 	case plan.CertificateDrop:
 		return j.propose(ctx, state.RecordCertificate{Certificate: j.Have, Drop: true})
 	case plan.CertificateCleanUp:
-		defer j.records.Lock(txtRecord(j.host))()
+		defer j.txtLocks.Lock(challengeRecordName(j.host))()
 		return j.cleanUp(ctx)
 	case plan.CertificateCheckDNS:
 		return j.checkDNS(ctx)
 	case plan.CertificateObtain:
 		return j.obtain(ctx)
 	case plan.CertificateAsk:
-		return j.askWindow(ctx)
+		return j.fetchRenewalWindow(ctx)
 	case plan.CertificateWait:
 	}
 	return nil
 }
 
-// record fails if anybody else has changed the record. That ends the step of a deposed leader.
-func (j *job) record(ctx context.Context, c state.Certificate) error {
+// commit writes the host's certificate record to State. It fails if anybody else has changed the record, which stops a deposed leader's step.
+func (j *hostJob) commit(ctx context.Context, c state.Certificate) error {
 	if ctx.Err() != nil || reflect.DeepEqual(c, j.Have) {
 		return ctx.Err()
 	}
@@ -81,18 +81,18 @@ func (j *job) record(ctx context.Context, c state.Certificate) error {
 		return err
 	}
 	if j.Have = j.cfg.Known().Certificates.At(j.host); j.Have.Revision == c.Revision {
-		return errInterrupted // this node lags
+		return errInterrupted // this node's State does not show the change yet
 	}
 	return nil
 }
 
-// obtain makes one attempt, and records how it ended.
-func (j *job) obtain(ctx context.Context) error {
+// obtain makes one attempt to get a certificate, and records the result in State.
+func (j *hostJob) obtain(ctx context.Context) error {
 	var issued state.IssuedCertificate
 	var err error
 	switch j.Need.Source {
 	case state.FromACME:
-		issued, err = j.order(ctx)
+		issued, err = j.orderFromCA(ctx)
 	case state.FromLocalCA:
 		issued, err = j.signLocally(ctx)
 	case state.FromSecrets:
@@ -102,33 +102,33 @@ func (j *job) obtain(ctx context.Context) error {
 	if errors.Is(err, errInterrupted) {
 		return err
 	} else if err != nil {
-		return j.fail(ctx, err)
+		return j.recordFailure(ctx, err)
 	}
-	if err := j.record(ctx, j.WithIssued(issued)); err != nil {
+	if err := j.commit(ctx, j.WithIssued(issued)); err != nil {
 		return err
 	}
-	j.emitf(api.EventCertificate, "%s has a certificate from %s, valid until %s", j.host, issued.Issuer, stamp(issued.NotAfter))
+	j.emitf(api.EventCertificate, "%s has a certificate from %s, valid until %s", j.host, issued.Issuer, formatTime(issued.NotAfter))
 	return nil
 }
 
-func (j *job) fail(ctx context.Context, cause error) error {
-	setback, _ := errors.AsType[*setbackError](as(plan.SetbackPassing, cause))
-	reason := health.PlainText(cause.Error(), maxReason)
-	if err := j.record(ctx, j.WithFailure(setback.kind, reason, setback.until)); err != nil {
+func (j *hostJob) recordFailure(ctx context.Context, cause error) error {
+	setback, _ := errors.AsType[*attemptError](withFailureKind(plan.SetbackPassing, cause))
+	reason := health.PlainText(cause.Error(), maxReasonBytes)
+	if err := j.commit(ctx, j.WithFailure(setback.kind, reason, setback.until)); err != nil {
 		return err
 	}
 	j.emitf(api.EventCertificateFailed, "no new certificate could be obtained for %s: %s", j.host, reason)
 	return nil
 }
 
-func (j *job) emitf(kind, format string, args ...any) {
+func (j *hostJob) emitf(kind, format string, args ...any) {
 	j.cfg.Emit(api.Event{Kind: kind, System: j.Have.System, Message: fmt.Sprintf(format, args...)})
 }
 
-// accept is the only way into State, for certificates of every source. It encodes the pair anew: the file with a chain may have
-// the key too, and every node can read a chain.
-func (j *job) accept(chain, key []byte) (issued state.IssuedCertificate, err error) {
-	pair, err := validate(j.host, chain, key, time.Now())
+// validateAndSeal prepares a certificate for State; certificates of every source pass through it. It re-encodes chain and key, because a chain file
+// may also contain the key, and every node can read the chain.
+func (j *hostJob) validateAndSeal(chain, key []byte) (issued state.IssuedCertificate, err error) {
+	pair, err := validateKeyPair(j.host, chain, key, time.Now())
 	if err != nil {
 		return issued, err
 	}
@@ -139,27 +139,27 @@ func (j *job) accept(chain, key []byte) (issued state.IssuedCertificate, err err
 	issued = state.IssuedCertificate{Source: j.Need.Source, Origin: j.Need.Origin, Chain: chainPEM(pair.Certificate...), Serial: leaf.SerialNumber.Text(16),
 		Issuer:    health.PlainText(strings.Join(leaf.Issuer.Organization, " ")+" "+leaf.Issuer.CommonName, state.MaxNameLength),
 		NotBefore: leaf.NotBefore, NotAfter: leaf.NotAfter}
-	issued.Key, err = j.seal(key, forHost(j.host))
+	issued.Key, err = j.seal(key, hostKeyPurpose(j.host))
 	return issued, err
 }
 
-func (j *job) readSecrets() (issued state.IssuedCertificate, err error) {
+func (j *hostJob) readSecrets() (issued state.IssuedCertificate, err error) {
 	names := j.Need.Ingress.TLS
 	chain, noChain := j.secret(names.Certificate)
 	key, noKey := j.secret(names.Key)
 	if err := cmp.Or(noChain, noKey); err != nil {
 		return issued, err
 	}
-	if issued, err = j.accept(chain, key); err != nil {
-		return issued, as(plan.SetbackInput, fmt.Errorf("secrets %s and %s: %w", names.Certificate, names.Key, err))
+	if issued, err = j.validateAndSeal(chain, key); err != nil {
+		return issued, withFailureKind(plan.SetbackInput, fmt.Errorf("secrets %s and %s: %w", names.Certificate, names.Key, err))
 	}
 	return issued, nil
 }
 
-func (j *job) secret(name string) ([]byte, error) {
+func (j *hostJob) secret(name string) ([]byte, error) {
 	value, ok := secrets.NewestValue(j.s.Secrets.At(state.SecretKey(j.Have.System, name)), j.keys)
 	if !ok {
-		return nil, as(plan.SetbackInput, fmt.Errorf("secret %s is not set, or cannot be read any more", name))
+		return nil, withFailureKind(plan.SetbackInput, fmt.Errorf("secret %s is not set, or cannot be read any more", name))
 	}
 	return value, nil
 }

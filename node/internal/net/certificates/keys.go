@@ -14,14 +14,14 @@ import (
 	"github.com/isonomia-mesh/isonomia/node/internal/keyring"
 )
 
-// A purpose binds a ciphertext to its place in State.
+// These purposes are authenticated with each encrypted key, so that a ciphertext cannot be moved to another field of State.
 const (
-	forAccount = "isonomia ACME account"
-	forEAB     = "isonomia ACME external account"
-	forLocalCA = "isonomia local CA"
+	purposeAccountKey         = "isonomia ACME account"
+	purposeExternalAccountKey = "isonomia ACME external account"
+	purposeLocalCAKey         = "isonomia local CA"
 )
 
-func forHost(host string) string { return "isonomia certificate of " + host }
+func hostKeyPurpose(host string) string { return "isonomia certificate of " + host }
 
 func (m *Manager) keyring() keyring.Keyring { return keyring.New(m.cfg.Known, m.cfg.Keys) }
 
@@ -33,7 +33,7 @@ func (m *Manager) seal(plain []byte, purpose string) ([]byte, error) {
 	return box, nil
 }
 
-// newKey makes a private key, and encrypts its PEM.
+// newKey generates a private key, and also returns it as encrypted PEM.
 func (m *Manager) newKey(purpose string) (key *ecdsa.PrivateKey, box []byte, err error) {
 	if key, err = ecdsa.GenerateKey(elliptic.P256(), rand.Reader); err != nil {
 		return nil, nil, err
@@ -45,7 +45,7 @@ func (m *Manager) newKey(purpose string) (key *ecdsa.PrivateKey, box []byte, err
 	return key, box, err
 }
 
-// openKey opens a box of newKey. It returns nil where Open does.
+// openKey decrypts a key that newKey encrypted. It returns nil if the key cannot be decrypted.
 func openKey(keys keyring.Keys, box []byte, purpose string) *ecdsa.PrivateKey {
 	block, _ := pem.Decode(keys.Open(box, purpose))
 	if block == nil {
@@ -69,7 +69,7 @@ func chainPEM(chain ...[]byte) string {
 	return text.String()
 }
 
-func leafOf(chain string) (*x509.Certificate, error) {
+func parseLeafCertificate(chain string) (*x509.Certificate, error) {
 	block, _ := pem.Decode([]byte(chain))
 	if block == nil {
 		return nil, errors.New("there is no certificate")

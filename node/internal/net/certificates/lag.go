@@ -18,17 +18,17 @@ import (
 // that it has just made, or report the earlier status of an order.
 
 const (
-	defaultLagPatience = time.Minute    // for which one attempt repeats a request
-	downloadPatience   = 24 * time.Hour // for which further attempts keep an order whose certificate may have been issued
+	defaultLagTimeout   = time.Minute    // how long one attempt retries a request that the CA's replication lag may have failed
+	downloadRetryPeriod = 24 * time.Hour // how long later attempts keep an order whose certificate may have been issued
 
-	// notDownloaded begins the reason of a failure after which the order is kept. The next attempt recognises it, also under another leader.
-	notDownloaded = "the CA has not delivered the certificate of a finalized order yet"
+	// notDownloadedPrefix starts the failure reason when the order is kept. The next attempt recognises the prefix, even under another leader.
+	notDownloadedPrefix = "the CA has not delivered the certificate of a finalized order yet"
 )
 
-// noteLag records whether the answer that the client has just read may come from a replica that lags.
-func (c *client) noteLag(location string) {
+// noteLag records whether the CA's last response may come from a database replica that lags behind.
+func (c *acmeClient) noteLag(location string) {
 	var problem acme.Problem
-	_ = json.Unmarshal(c.body, &problem) // any other body leaves the type empty
+	_ = json.Unmarshal(c.body, &problem) // a body that is not an ACME problem leaves problem.Type empty
 	switch {
 	case c.status == http.StatusNotFound, problem.Type == acme.ProblemTypeOrderNotReady:
 		if c.firstMisses[location].IsZero() {
@@ -40,42 +40,42 @@ func (c *client) noteLag(location string) {
 	}
 }
 
-// mayCatchUp reports whether the last request has failed in a way that lag explains, and is still worth repeating.
-func (j *job) mayCatchUp(c *client) bool {
-	return !c.missingSince.IsZero() && time.Since(c.missingSince) < j.lagPatience
+// shouldRetryForLag reports whether the CA's replication lag may explain the last failed request, and the retry time has not run out.
+func (j *hostJob) shouldRetryForLag(c *acmeClient) bool {
+	return !c.missingSince.IsZero() && time.Since(c.missingSince) < j.lagTimeout
 }
 
 // awaitsDownload reports whether an earlier attempt has left an order whose certificate may have been issued.
-func (j *job) awaitsDownload() bool {
-	return strings.HasPrefix(j.Have.Failure.Reason, notDownloaded)
+func (j *hostJob) awaitsDownload() bool {
+	return strings.HasPrefix(j.Have.Failure.Reason, notDownloadedPrefix)
 }
 
-// downloadIsOverdue reports whether to give up such an order, so that a CA that has lost it does not block the host for ever.
-func (j *job) downloadIsOverdue() bool {
-	return j.awaitsDownload() && j.Now.Sub(j.Have.Failure.Since) > downloadPatience
+// downloadIsOverdue reports whether to abandon an order whose certificate never arrived, so that a lost order does not block the host for ever.
+func (j *hostJob) downloadIsOverdue() bool {
+	return j.awaitsDownload() && j.Now.Sub(j.Have.Failure.Since) > downloadRetryPeriod
 }
 
-// mustKeepOrder reports whether dropping the order after the last request has failed could lose a certificate.
-func (j *job) mustKeepOrder(c *client) bool {
+// mustKeepOrder reports whether dropping the ACME order after a failed request could lose an issued certificate.
+func (j *hostJob) mustKeepOrder(c *acmeClient) bool {
 	mayBeIssued := (c.finalized || j.awaitsDownload()) && !c.missingSince.IsZero()
 	return (c.issued || mayBeIssued) && !j.downloadIsOverdue()
 }
 
-// fetchChainDespiteLag repeats fetchChain, which continues from wherever the CA says that the order is.
-func (j *job) fetchChainDespiteLag(ctx context.Context, c *client) ([]byte, error) {
-	if err := j.logIn(ctx, c); err != nil {
+// fetchChainDespiteLag retries fetchChain while the CA's replicas lag. Each retry continues from the order's current status.
+func (j *hostJob) fetchChainDespiteLag(ctx context.Context, c *acmeClient) ([]byte, error) {
+	if err := j.ensureAccount(ctx, c); err != nil {
 		return nil, err
 	}
-	for pause := orderPoll / 4; ; pause = min(2*pause, 4*orderPoll) {
+	for pause := orderPollInterval / 4; ; pause = min(2*pause, 4*orderPollInterval) {
 		chain, err := j.fetchChain(ctx, c)
-		if err == nil || !j.mayCatchUp(c) || ctx.Err() != nil {
+		if err == nil || !j.shouldRetryForLag(c) || ctx.Err() != nil {
 			return chain, err
 		}
 		wait.For(ctx, pause)
 	}
 }
 
-// keepingOrder turns a failure into one after which the next attempt continues the same order.
-func keepingOrder(e *setbackError) error {
-	return &setbackError{kind: plan.SetbackPassing, err: fmt.Errorf("%s: %w", notDownloaded, e.err), until: e.until}
+// markOrderKept marks a failure so that the next attempt continues the same ACME order.
+func markOrderKept(e *attemptError) error {
+	return &attemptError{kind: plan.SetbackPassing, err: fmt.Errorf("%s: %w", notDownloadedPrefix, e.err), until: e.until}
 }

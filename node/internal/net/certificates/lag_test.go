@@ -107,7 +107,7 @@ func TestIssuedCertificateOutlastsALongLag(t *testing.T) {
 		t.Run(strings.Trim(prefix, "/"), func(t *testing.T) {
 			t.Parallel()
 			w := newWorld(t, acmetest.Config{})
-			w.nodes[manager].lagPatience = time.Millisecond
+			w.nodes[manager].lagTimeout = time.Millisecond
 			var finalized, caughtUp atomic.Bool
 			w.hide(func(path string) bool {
 				finalized.CompareAndSwap(false, strings.HasPrefix(path, finalizePath))
@@ -128,13 +128,13 @@ func TestIssuedCertificateOutlastsALongLag(t *testing.T) {
 func TestLostOrderIsGivenUp(t *testing.T) {
 	t.Parallel()
 	w := newWorld(t, acmetest.Config{})
-	w.nodes[manager].lagPatience = time.Millisecond
+	w.nodes[manager].lagTimeout = time.Millisecond
 	w.hide(func(path string) bool { return strings.HasPrefix(path, certificatePath) && w.ca.Orders() == 1 })
 	w.deploy(shopIngress)
-	w.awaitProblem(notDownloaded)
+	w.awaitProblem(notDownloadedPrefix)
 	w.edit(func(s *state.State) { // a day passes
 		c := s.Certificates.At(shop)
-		c.Failure.Since = c.Failure.Since.Add(-downloadPatience)
+		c.Failure.Since = c.Failure.Since.Add(-downloadRetryPeriod)
 		s.Certificates = s.Certificates.Set(shop, c)
 	})
 	w.must(w.renew())

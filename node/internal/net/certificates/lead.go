@@ -10,31 +10,31 @@ import (
 )
 
 const (
-	// Steps that run at once. Those that wait for the outside have their own share, so that they hold up no others.
-	maxSteps  = 16
-	stepPause = time.Second // after an interrupted step
+	// maxSteps limits concurrent steps. Steps that wait for a CA or DNS are counted separately, so that they cannot block the other steps.
+	maxSteps       = 16
+	stepRetryPause = time.Second // pause before an interrupted step is retried
 )
 
-// term is what a leader remembers. Losing it costs only a check of DNS.
-type term struct {
+// leaderTerm holds the leader's in-memory bookkeeping. Losing it at a leader change costs only a repeated DNS check.
+type leaderTerm struct {
 	*Manager
-	running    map[string]*job // by host
+	running    map[string]*hostJob // by host
 	dnsChecked map[string]time.Time
-	finished   chan *job
+	finished   chan *hostJob
 }
 
-// Lead obtains and renews certificates until ctx ends. It has no timer while there are none.
+// Lead obtains and renews certificates until ctx ends. It sets no timer while the cluster has no certificates.
 func (m *Manager) Lead(ctx context.Context, _ uint64) {
 	changed, stop := m.cfg.Replica.Watch()
 	defer stop()
-	t := &term{Manager: m, running: map[string]*job{}, dnsChecked: map[string]time.Time{}, finished: make(chan *job, 2*maxSteps)}
-	var seen inputs
+	t := &leaderTerm{Manager: m, running: map[string]*hostJob{}, dnsChecked: map[string]time.Time{}, finished: make(chan *hostJob, 2*maxSteps)}
+	var seen stateInputs
 	var alarm <-chan time.Time
 	for again := true; ctx.Err() == nil; {
-		if s, began := m.cfg.Known(), time.Now(); again || inputsOf(s) != seen {
-			seen, alarm, again = inputsOf(s), nil, false
+		if s, began := m.cfg.Known(), time.Now(); again || stateInputsOf(s) != seen {
+			seen, alarm, again = stateInputsOf(s), nil, false
 			if wake := t.startSteps(ctx, s); !wake.IsZero() {
-				alarm = time.After(min(time.Until(wake), 5*time.Minute)) // a timer misses a suspension, or a clock that is set
+				alarm = time.After(min(time.Until(wake), 5*time.Minute)) // capped, because a timer does not notice a system suspend or a change of the clock
 			}
 			wait.Rest(ctx, began)
 		}
@@ -44,18 +44,18 @@ func (m *Manager) Lead(ctx context.Context, _ uint64) {
 		case <-alarm:
 			again = true
 		case j := <-t.finished:
-			for t.forget(j); len(t.finished) > 0; {
-				t.forget(<-t.finished)
+			for t.removeFinishedJob(j); len(t.finished) > 0; {
+				t.removeFinishedJob(<-t.finished)
 			}
 			again = true
 		}
 	}
 	for len(t.running) > 0 {
-		t.forget(<-t.finished)
+		t.removeFinishedJob(<-t.finished)
 	}
 }
 
-func (t *term) forget(j *job) {
+func (t *leaderTerm) removeFinishedJob(j *hostJob) {
 	j.cancel()
 	delete(t.running, j.host)
 	if t.dnsChecked[j.host] = j.DNSChecked; !j.Need.ByHTTP() {
@@ -63,8 +63,8 @@ func (t *term) forget(j *job) {
 	}
 }
 
-// startSteps starts what is due, and returns when more will be.
-func (t *term) startSteps(ctx context.Context, s *state.State) (wake time.Time) {
+// startSteps starts the certificate steps that are due, and returns when the next step will be due.
+func (t *leaderTerm) startSteps(ctx context.Context, s *state.State) (wake time.Time) {
 	needs, now := allNeeds(s), time.Now()
 	if len(needs) == 0 {
 		return time.Time{}
@@ -72,43 +72,43 @@ func (t *term) startSteps(ctx context.Context, s *state.State) (wake time.Time) 
 	keys, err := t.keyring().Ready()
 	if err != nil {
 		t.cfg.Log.Debug("certificates wait for the managers' keys", "err", err)
-		return now.Add(stepPause)
+		return now.Add(stepRetryPause)
 	}
 	busy := map[bool]int{}
 	for host, j := range t.running {
-		if busy[j.waitsForOthers()]++; j.Need.Inputs != needs[host].Inputs && j.step == plan.CertificateObtain {
+		if busy[j.waitsForExternalService()]++; j.Need.Inputs != needs[host].Inputs && j.step == plan.CertificateObtain {
 			j.cancel()
 		}
 	}
 	for host, need := range needs {
 		have := s.Certificates.At(host)
-		j := &job{Manager: t.Manager, host: host, s: s, keys: keys, CertificateCase: plan.CertificateCase{Need: need, Have: have, Now: now,
-			KeyLost: keys.Open(have.Issued.Key, forHost(host)) == nil, DNSChecked: t.dnsChecked[host]}}
+		j := &hostJob{Manager: t.Manager, host: host, s: s, keys: keys, CertificateCase: plan.CertificateCase{Need: need, Have: have, Now: now,
+			KeyLost: keys.Open(have.Issued.Key, hostKeyPurpose(host)) == nil, DNSChecked: t.dnsChecked[host]}}
 		var at time.Time
 		if j.step, at = j.Next(); !at.IsZero() && (wake.IsZero() || at.Before(wake)) {
 			wake = at
 		}
-		if j.step != plan.CertificateWait && t.running[host] == nil && busy[j.waitsForOthers()] < maxSteps {
-			busy[j.waitsForOthers()]++
+		if j.step != plan.CertificateWait && t.running[host] == nil && busy[j.waitsForExternalService()] < maxSteps {
+			busy[j.waitsForExternalService()]++
 			t.start(ctx, j)
 		}
 	}
 	return wake
 }
 
-func (t *term) start(ctx context.Context, j *job) {
+func (t *leaderTerm) start(ctx context.Context, j *hostJob) {
 	ctx, j.cancel = context.WithCancel(ctx)
 	t.running[j.host] = j
 	go func() {
 		if err := j.run(ctx); err != nil {
 			t.cfg.Log.Debug("a step for a certificate is repeated", "host", j.host, "step", j.step, "err", err)
-			wait.For(ctx, stepPause)
+			wait.For(ctx, stepRetryPause)
 		}
 		t.finished <- j
 	}()
 }
 
-// allNeeds also has the hosts whose certificates are unused.
+// allNeeds is like plan.CertificateNeeds, but adds an empty entry for each host whose certificate is no longer used.
 func allNeeds(s *state.State) map[string]plan.CertificateNeed {
 	needs := plan.CertificateNeeds(s)
 	for host := range s.Certificates.Refs("") {

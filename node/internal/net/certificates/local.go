@@ -14,45 +14,45 @@ import (
 )
 
 const (
-	localLeafDays = 90
-	longestLeaf   = 825 * 24 * time.Hour // that Apple's clients accept
-	backdated     = time.Hour            // for clients whose clocks are behind
+	localLeafDays   = 90
+	maxLeafValidity = 825 * 24 * time.Hour // the longest certificate validity that Apple's clients accept
+	notBeforeMargin = time.Hour            // certificates start this much in the past, for clients whose clocks are behind
 )
 
-// A root is valid whatever the clock shows that signs it. RFC 5280 means "never" by this end.
+// The root certificate is always valid, even if the signing node's clock is wrong. RFC 5280 defines this end date as "never expires".
 var (
-	rootBegins = time.Unix(0, 0)
-	rootEnds   = time.Date(9999, 12, 31, 23, 59, 59, 0, time.UTC)
+	rootNotBefore = time.Unix(0, 0)
+	rootNotAfter  = time.Date(9999, 12, 31, 23, 59, 59, 0, time.UTC)
 )
 
-func (j *job) signLocally(ctx context.Context) (issued state.IssuedCertificate, err error) {
+func (j *hostJob) signLocally(ctx context.Context) (issued state.IssuedCertificate, err error) {
 	ca, caKey, err := j.localCA(ctx)
 	if err != nil {
 		return issued, err
 	}
-	root, err := leafOf(ca.Root)
+	root, err := parseLeafCertificate(ca.Root)
 	if err != nil {
 		return issued, err
 	}
-	key, box, err := j.newKey(forHost(j.host))
+	key, box, err := j.newKey(hostKeyPurpose(j.host))
 	if err != nil {
 		return issued, err
 	}
-	leaf := &x509.Certificate{DNSNames: []string{j.host}, NotBefore: j.Now.Add(-backdated), NotAfter: j.Now.AddDate(0, 0, localLeafDays), BasicConstraintsValid: true,
+	leaf := &x509.Certificate{DNSNames: []string{j.host}, NotBefore: j.Now.Add(-notBeforeMargin), NotAfter: j.Now.AddDate(0, 0, localLeafDays), BasicConstraintsValid: true,
 		Subject: pkix.Name{Organization: []string{"Isonomia"}}, KeyUsage: x509.KeyUsageDigitalSignature, ExtKeyUsage: []x509.ExtKeyUsage{x509.ExtKeyUsageServerAuth}}
-	if end := j.Have.Issued.NotAfter; end.After(leaf.NotAfter) && end.Sub(leaf.NotBefore) < longestLeaf { // either clock may be the right one
+	if end := j.Have.Issued.NotAfter; end.After(leaf.NotAfter) && end.Sub(leaf.NotBefore) < maxLeafValidity { // the clock has gone back, and either time may be right, so keep the later expiry
 		leaf.NotAfter = end
 	}
 	der, err := x509.CreateCertificate(rand.Reader, leaf, root, key.Public(), caKey)
 	if err != nil {
 		return issued, err
 	}
-	issued, err = j.accept([]byte(chainPEM(der)), j.keys.Open(box, forHost(j.host)))
+	issued, err = j.validateAndSeal([]byte(chainPEM(der)), j.keys.Open(box, hostKeyPurpose(j.host)))
 	issued.Origin = plan.LocalOrigin(ca)
 	return issued, err
 }
 
-// localCA makes one if there is none, or if its key is lost.
+// localCA returns the cluster's own CA and its key. It creates a new CA if there is none, or if the key cannot be decrypted.
 func (m *Manager) localCA(ctx context.Context) (state.LocalCA, *ecdsa.PrivateKey, error) {
 	m.signing.Lock()
 	defer m.signing.Unlock()
@@ -61,21 +61,21 @@ func (m *Manager) localCA(ctx context.Context) (state.LocalCA, *ecdsa.PrivateKey
 	if err != nil {
 		return ca, nil, err
 	}
-	key := openKey(keys, ca.Key, forLocalCA)
+	key := openKey(keys, ca.Key, purposeLocalCAKey)
 	if key != nil {
 		ca, err = m.renewRoot(ctx, ca, key)
 		return ca, key, err
 	}
-	if key, ca.Key, err = m.newKey(forLocalCA); err != nil {
+	if key, ca.Key, err = m.newKey(purposeLocalCAKey); err != nil {
 		return ca, nil, err
 	}
 	ca, err = m.signRoot(ctx, ca, key, &x509.Certificate{Subject: pkix.Name{CommonName: "Isonomia local CA " + rand.Text()[:6]}})
 	return ca, key, err
 }
 
-// renewRoot signs the root of an earlier release anew, if that is due. Name and key stay, so clients may have either root.
+// renewRoot re-signs a root certificate made by an earlier release, if that is due. Its name and key stay, so clients may trust either root.
 func (m *Manager) renewRoot(ctx context.Context, ca state.LocalCA, key *ecdsa.PrivateKey) (state.LocalCA, error) {
-	old, err := leafOf(ca.Root)
+	old, err := parseLeafCertificate(ca.Root)
 	if err != nil || !plan.RootIsDue(old.NotBefore, old.NotAfter, time.Now()) {
 		return ca, err
 	}
@@ -83,13 +83,13 @@ func (m *Manager) renewRoot(ctx context.Context, ca state.LocalCA, key *ecdsa.Pr
 		return ca, err
 	}
 	m.cfg.Emit(api.Event{Kind: api.EventCertificate, Message: "the root certificate of the local CA was renewed. Clients accept the previous root only from " +
-		stamp(old.NotBefore) + " to " + stamp(old.NotAfter) + "; give them the output of isonomia certificates root"})
+		formatTime(old.NotBefore) + " to " + formatTime(old.NotAfter) + "; give them the output of isonomia certificates root"})
 	return ca, nil
 }
 
-// signRoot records a root that is named like another certificate.
+// signRoot self-signs a root certificate with the subject and key id of like, and commits it to State.
 func (m *Manager) signRoot(ctx context.Context, ca state.LocalCA, key *ecdsa.PrivateKey, like *x509.Certificate) (state.LocalCA, error) {
-	root := &x509.Certificate{Subject: like.Subject, SubjectKeyId: like.SubjectKeyId, NotBefore: rootBegins, NotAfter: rootEnds,
+	root := &x509.Certificate{Subject: like.Subject, SubjectKeyId: like.SubjectKeyId, NotBefore: rootNotBefore, NotAfter: rootNotAfter,
 		IsCA: true, BasicConstraintsValid: true, MaxPathLenZero: true, KeyUsage: x509.KeyUsageCertSign}
 	der, err := x509.CreateCertificate(rand.Reader, root, root, key.Public(), key)
 	if err != nil {

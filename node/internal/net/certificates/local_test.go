@@ -19,7 +19,7 @@ func TestRootOfAReleaseIsRenewed(t *testing.T) {
 	ca, key, err := w.nodes[manager].localCA(t.Context())
 	w.must(nil, err)
 	for age, renews := range map[int]bool{-1: true, 1: false, 21: true, 31: true} {
-		old, err := leafOf(ca.Root)
+		old, err := parseLeafCertificate(ca.Root)
 		w.must(nil, err)
 		old.NotBefore, old.NotAfter = time.Now().AddDate(-age, 0, 0), time.Now().AddDate(life-age, 0, 0)
 		der, err := x509.CreateCertificate(rand.Reader, old, old, key.Public(), key)
@@ -34,7 +34,7 @@ func TestRootOfAReleaseIsRenewed(t *testing.T) {
 		if age > 0 && age < life {
 			trusted = append(trusted, ca.Root)
 		}
-		leaf, err := leafOf(issued.Chain)
+		leaf, err := parseLeafCertificate(issued.Chain)
 		w.must(nil, err)
 		for _, root := range trusted {
 			roots := x509.NewCertPool()

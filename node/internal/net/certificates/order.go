@@ -17,14 +17,14 @@ import (
 )
 
 const (
-	orderTimeout = maxHookWait + 15*time.Minute // the CA's Retry-After could make a poll last for ever
-	orderPoll    = time.Second
+	orderTimeout      = maxHookWait + 15*time.Minute // without it, the CA's Retry-After could make polling last for ever
+	orderPollInterval = time.Second
 )
 
-// order begins an order, or continues the one in State from wherever the CA says that it is.
-func (j *job) order(ctx context.Context) (issued state.IssuedCertificate, err error) {
+// orderFromCA gets a certificate by ACME. It starts a new order, or continues the order recorded in State from its status at the CA.
+func (j *hostJob) orderFromCA(ctx context.Context) (issued state.IssuedCertificate, err error) {
 	if by, _ := j.Need.Ingress.Challenger(); !j.Need.ByHTTP() {
-		if _, err := j.openRecord(by, txtRecord(j.host)); err != nil {
+		if _, err := j.openRecord(by, challengeRecordName(j.host)); err != nil {
 			return issued, err
 		}
 	}
@@ -34,25 +34,25 @@ func (j *job) order(ctx context.Context) (issued state.IssuedCertificate, err er
 	defer c.close()
 	chain, err := j.fetchChainDespiteLag(ctx, c)
 	if p, _ := errors.AsType[acme.Problem](err); p.Type == acme.ProblemTypeAccountDoesNotExist {
-		return issued, cmp.Or(j.forgetAccount(ctx), plainly(err))
+		return issued, cmp.Or(j.forgetAccount(ctx), simplifyACMEError(err))
 	}
 	if err != nil && j.mustKeepOrder(c) {
-		return issued, keepingOrder(c.explain(err))
+		return issued, markOrderKept(c.classifyError(err))
 	}
 	if err != nil {
-		return issued, c.explain(err)
+		return issued, c.classifyError(err)
 	}
-	issued, err = j.accept(chain, j.keys.Open(j.Have.Order.Key, forHost(j.host)))
-	return issued, as(plan.SetbackRejected, err)
+	issued, err = j.validateAndSeal(chain, j.keys.Open(j.Have.Order.Key, hostKeyPurpose(j.host)))
+	return issued, withFailureKind(plan.SetbackRejected, err)
 }
 
-func (j *job) fetchChain(ctx context.Context, c *client) ([]byte, error) {
-	o, err := j.openOrder(ctx, c)
+func (j *hostJob) fetchChain(ctx context.Context, c *acmeClient) ([]byte, error) {
+	o, err := j.resumeOrCreateOrder(ctx, c)
 	for last := ""; err == nil && o.Status != acme.StatusValid; {
 		if o.Status == last {
-			wait.For(ctx, orderPoll)
+			wait.For(ctx, orderPollInterval)
 		}
-		if last, err = o.Status, j.advance(ctx, c, o); err == nil {
+		if last, err = o.Status, j.advanceOrder(ctx, c, o); err == nil {
 			o, err = c.GetOrder(ctx, c.account, o)
 		}
 	}
@@ -67,7 +67,7 @@ func (j *job) fetchChain(ctx context.Context, c *client) ([]byte, error) {
 	return chains[0].ChainPEM, nil
 }
 
-func (j *job) advance(ctx context.Context, c *client, o acme.Order) error {
+func (j *hostJob) advanceOrder(ctx context.Context, c *acmeClient, o acme.Order) error {
 	switch o.Status {
 	case acme.StatusProcessing:
 		c.finalized = true
@@ -75,7 +75,7 @@ func (j *job) advance(ctx context.Context, c *client, o acme.Order) error {
 	case acme.StatusReady:
 		return j.finalize(ctx, c, o)
 	}
-	for _, location := range o.Authorizations { // those of an invalid order have the reason
+	for _, location := range o.Authorizations { // also for an invalid order, whose authorizations contain the reason for the failure
 		if err := j.authorize(ctx, c, location); err != nil {
 			return err
 		}
@@ -83,21 +83,21 @@ func (j *job) advance(ctx context.Context, c *client, o acme.Order) error {
 	if o.Status == acme.StatusPending {
 		return nil
 	}
-	return as(plan.SetbackRejected, plainly(*cmp.Or(o.Error, &acme.Problem{Type: o.Status, Detail: "the certificate order has ended"})))
+	return withFailureKind(plan.SetbackRejected, simplifyACMEError(*cmp.Or(o.Error, &acme.Problem{Type: o.Status, Detail: "the certificate order has ended"})))
 }
 
-func (j *job) openOrder(ctx context.Context, c *client) (o acme.Order, err error) {
+func (j *hostJob) resumeOrCreateOrder(ctx context.Context, c *acmeClient) (o acme.Order, err error) {
 	switch next := j.Have; {
-	case next.Order.Account != c.account.Location || j.keys.Open(next.Order.Key, forHost(j.host)) == nil:
+	case next.Order.Account != c.account.Location || j.keys.Open(next.Order.Key, hostKeyPurpose(j.host)) == nil:
 		next.Order = state.CertificateOrder{Account: c.account.Location}
-		if _, next.Order.Key, err = j.newKey(forHost(j.host)); err == nil {
-			err = j.record(ctx, next)
+		if _, next.Order.Key, err = j.newKey(hostKeyPurpose(j.host)); err == nil {
+			err = j.commit(ctx, next)
 		}
 	case next.Order.URL == "":
-		o, err = c.findOrder(ctx, identifier(j.host))
+		o, err = c.findOrder(ctx, dnsIdentifier(j.host))
 	default:
 		o, err = c.GetOrder(ctx, c.account, acme.Order{Location: next.Order.URL})
-		isGone := c.status == http.StatusNotFound && !j.mayCatchUp(c) && !j.mustKeepOrder(c)
+		isGone := c.status == http.StatusNotFound && !j.shouldRetryForLag(c) && !j.mustKeepOrder(c)
 		if isGone || !o.Expires.IsZero() && o.Expires.Before(j.Now) {
 			o, err = acme.Order{}, nil
 			c.finalized, c.issued = false, false
@@ -111,51 +111,51 @@ func (j *job) openOrder(ctx context.Context, c *client) (o acme.Order, err error
 	}
 	next := j.Have
 	next.Order.URL = o.Location
-	return o, j.record(ctx, next)
+	return o, j.commit(ctx, next)
 }
 
-func identifier(host string) acme.Identifier {
+func dnsIdentifier(host string) acme.Identifier {
 	return acme.Identifier{Type: "dns", Value: host}
 }
 
-func (j *job) newOrder(ctx context.Context, c *client) (acme.Order, error) {
-	o := acme.Order{Identifiers: []acme.Identifier{identifier(j.host)}}
+func (j *hostJob) newOrder(ctx context.Context, c *acmeClient) (acme.Order, error) {
+	o := acme.Order{Identifiers: []acme.Identifier{dnsIdentifier(j.host)}}
 	directory, err := c.GetDirectory(ctx)
 	if err != nil {
 		return o, err
 	}
-	if leaf, err := leafOf(j.Have.Issued.Chain); err == nil && directory.RenewalInfo != "" && j.Have.Issued.Origin == c.Directory {
-		o.Replaces, _ = acme.ARIUniqueIdentifier(leaf) // without it the order is an ordinary one
+	if leaf, err := parseLeafCertificate(j.Have.Issued.Chain); err == nil && directory.RenewalInfo != "" && j.Have.Issued.Origin == c.Directory {
+		o.Replaces, _ = acme.ARIUniqueIdentifier(leaf) // on error, the order simply does not name the certificate that it replaces
 	}
 	made, err := c.NewOrder(ctx, c.account, o)
-	if o.Replaces != "" && c.status >= http.StatusBadRequest && !c.busy() { // it was replaced already, or is another account's
+	if o.Replaces != "" && c.status >= http.StatusBadRequest && !c.isCABusy() { // the old certificate was replaced already, or belongs to another account
 		o.Replaces = ""
 		return c.NewOrder(ctx, c.account, o)
 	}
 	return made, err
 }
 
-func (j *job) finalize(ctx context.Context, c *client, o acme.Order) error {
-	key := openKey(j.keys, j.Have.Order.Key, forHost(j.host))
+func (j *hostJob) finalize(ctx context.Context, c *acmeClient, o acme.Order) error {
+	key := openKey(j.keys, j.Have.Order.Key, hostKeyPurpose(j.host))
 	if key == nil {
-		return errInterrupted // the managers' key has changed since the step began
+		return errInterrupted // the managers' encryption key has changed since the step began
 	}
 	der, err := x509.CreateCertificateRequest(rand.Reader, &x509.CertificateRequest{DNSNames: []string{j.host}}, key)
 	if err != nil {
 		return err
 	}
 	_, err = c.FinalizeOrder(ctx, c.account, o, der)
-	if c.firstMisses[o.Finalize].IsZero() { // an error may come from the polls that follow the request
+	if c.firstMisses[o.Finalize].IsZero() { // even if err is set, because the error may come from the polling that follows the finalize request
 		c.finalized = true
 	}
 	return err
 }
 
-// askWindow asks the CA when to renew (ARI). Without an answer the time stays as it is.
-func (j *job) askWindow(ctx context.Context) error {
+// fetchRenewalWindow asks the CA when to renew (ACME Renewal Information). If the CA does not answer, the renewal time is unchanged.
+func (j *hostJob) fetchRenewalWindow(ctx context.Context) error {
 	c := newClient(j.Need.Origin, j.s.Cluster.Issuers.Settings.Roots)
 	defer c.close()
-	leaf, err := leafOf(j.Have.Issued.Chain)
+	leaf, err := parseLeafCertificate(j.Have.Issued.Chain)
 	if err != nil {
 		return err
 	}
@@ -163,5 +163,5 @@ func (j *job) askWindow(ctx context.Context) error {
 	if err != nil && !errors.Is(err, acme.ErrUnsupported) && ctx.Err() == nil {
 		j.cfg.Log.Warn("cannot ask the CA when to renew a certificate", "host", j.host, "err", err)
 	}
-	return j.record(ctx, j.WithWindow(info.SuggestedWindow.Start, info.SuggestedWindow.End, *cmp.Or(info.RetryAfter, &time.Time{})))
+	return j.commit(ctx, j.WithWindow(info.SuggestedWindow.Start, info.SuggestedWindow.End, *cmp.Or(info.RetryAfter, &time.Time{})))
 }

@@ -7,8 +7,8 @@ import (
 	"github.com/isonomia-mesh/isonomia/node/internal/keyring"
 )
 
-// Recovered returns the commands that bring the issuers of a backup, and the certificates of some of its systems, into another
-// cluster. What that has already stays. The keys are those of each cluster's managers.
+// Recovered returns the commands that import a backup's certificate issuers, and the certificates of the given systems, into another cluster.
+// Existing entries are kept. oldKeys decrypts the backup's secrets, and ring encrypts them for the new cluster.
 func Recovered(old, s *state.State, oldKeys keyring.Keys, ring keyring.Keyring, systems []string) (cmds []state.Command, err error) {
 	reseal := func(box *[]byte, purpose string) bool {
 		plain := oldKeys.Open(*box, purpose)
@@ -19,18 +19,18 @@ func Recovered(old, s *state.State, oldKeys keyring.Keys, ring keyring.Keyring, 
 	}
 	from, have := old.Cluster.Issuers, s.Cluster.Issuers
 	if from.Settings.Revision != 0 && have.Settings.Revision == 0 {
-		reseal(&from.Settings.EABKey, forEAB)
+		reseal(&from.Settings.EABKey, purposeExternalAccountKey)
 		cmds = append(cmds, state.SetIssuers{Settings: &from.Settings})
 	}
-	if have.Account.Revision == 0 && reseal(&from.Account.Key, forAccount) {
+	if have.Account.Revision == 0 && reseal(&from.Account.Key, purposeAccountKey) {
 		cmds = append(cmds, state.SetIssuers{Account: &from.Account})
 	}
-	if have.Local.Revision == 0 && reseal(&from.Local.Key, forLocalCA) {
+	if have.Local.Revision == 0 && reseal(&from.Local.Key, purposeLocalCAKey) {
 		cmds = append(cmds, state.SetIssuers{Local: &from.Local})
 	}
 	from.Settings.Revision, from.Account.Revision, from.Local.Revision = 0, 0, 0
 	for host, c := range old.Certificates.All() {
-		if slices.Contains(systems, c.System) && !s.Certificates.Has(host) && reseal(&c.Issued.Key, forHost(host)) {
+		if slices.Contains(systems, c.System) && !s.Certificates.Has(host) && reseal(&c.Issued.Key, hostKeyPurpose(host)) {
 			cmds = append(cmds, state.RecordCertificate{Certificate: state.Certificate{Host: host, System: c.System, Issued: c.Issued,
 				DNS: state.DNSFinding{Harmless: c.DNS.Harmless}, Refusals: c.Refusals, Issues: c.Issues}})
 		}

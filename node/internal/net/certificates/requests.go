@@ -15,12 +15,12 @@ import (
 )
 
 const (
-	changeTries = 5 // while the leader changes the same record
-	maxHooks    = 32
+	maxProposeAttempts = 5 // attempts of a change that conflicts with the leader's change of the same record
+	maxHooks           = 32
 )
 
-// change proposes what decide makes of the newest State, unless that is nil.
-func (m *Manager) change(ctx context.Context, decide func(*state.State) (state.Command, error)) error {
+// proposeWithRetry proposes the command that decide derives from the newest State, and retries on a conflict. A nil command does nothing.
+func (m *Manager) proposeWithRetry(ctx context.Context, decide func(*state.State) (state.Command, error)) error {
 	for try := 1; ; try++ {
 		s, err := m.cfg.Replica.Read(ctx)
 		if err != nil {
@@ -35,47 +35,47 @@ func (m *Manager) change(ctx context.Context, decide func(*state.State) (state.C
 			return err
 		}
 		err = m.cfg.Propose(ctx, c)
-		if refused, ok := errors.AsType[*state.ResultError](err); !ok || refused.Result.Code != state.ErrStale || try == changeTries {
+		if refused, ok := errors.AsType[*state.ResultError](err); !ok || refused.Result.Code != state.ErrStale || try == maxProposeAttempts {
 			return err
 		}
 	}
 }
 
-// Renew has the leader try for a new certificate now, in spite of its back-off and of its doubts about DNS.
+// Renew asks the leader to get a new certificate now, ignoring the retry back-off and a failed DNS check.
 func (m *Manager) Renew(ctx context.Context, host string, may func(system string) bool) (out api.Certificate, err error) {
 	host = strings.ToLower(strings.TrimSuffix(host, "."))
-	err = m.change(ctx, func(s *state.State) (state.Command, error) {
+	err = m.proposeWithRetry(ctx, func(s *state.State) (state.Command, error) {
 		need, needed := plan.CertificateNeeds(s)[host]
 		k := plan.CertificateCase{Need: need, Have: s.Certificates.At(host), Now: time.Now()}
-		k.Have, out = k.Tidied(), describe(s, k)
+		k.Have, out = k.Tidied(), describeCertificate(s, k)
 		switch earliest := k.EarliestRequest(); {
 		case !needed || !may(need.System):
 			return nil, &api.Error{Code: api.CodeNotFound, Message: fmt.Sprintf("no ingress that you have access to serves HTTPS for %.260q", host), Hint: "See isonomia certificates."}
 		case need.Source == state.FromSecrets:
 			return nil, &api.Error{Code: api.CodeConflict, Message: "the certificate of " + host + " comes from secrets", Hint: "To replace the certificate, set the secrets: " + hintFor(need)}
 		case earliest.After(k.Now):
-			return nil, &api.Error{Code: api.CodeConflict, Message: fmt.Sprintf("the CA's rate limits allow no attempt for %s before %s", host, stamp(earliest)),
+			return nil, &api.Error{Code: api.CodeConflict, Message: fmt.Sprintf("the CA's rate limits allow no attempt for %s before %s", host, formatTime(earliest)),
 				Hint: "Certificates that are due for renewal are retried automatically."}
 		case out.Renewing && k.Have.Order.Account != "":
 			return nil, nil
 		}
 		k.Have.Requested = true
-		out = describe(s, k)
+		out = describeCertificate(s, k)
 		return state.RecordCertificate{Certificate: k.Have}, nil
 	})
 	return out, err
 }
 
-// Configure changes the settings. It needs the managers' keys.
+// Configure changes the cluster's certificate settings. It needs the managers' encryption keys.
 func (m *Manager) Configure(ctx context.Context, req api.CertificateSettingsRequest) (api.CertificateSettings, error) {
-	err := m.change(ctx, func(s *state.State) (state.Command, error) {
+	err := m.proposeWithRetry(ctx, func(s *state.State) (state.Command, error) {
 		have := s.Cluster.Issuers
-		settings, eabKey, err := changedSettings(have.Settings, req)
+		settings, eabKey, err := applySettingsRequest(have.Settings, req)
 		if err != nil {
 			return nil, &api.Error{Code: api.CodeUsage, Message: err.Error(), Hint: "See isonomia certificates settings --help."}
 		}
 		if eabKey != "" {
-			settings.EABKey, err = m.seal([]byte(eabKey), forEAB)
+			settings.EABKey, err = m.seal([]byte(eabKey), purposeExternalAccountKey)
 		}
 		c := state.SetIssuers{Settings: &settings}
 		if req.NewAccount {
@@ -89,7 +89,7 @@ func (m *Manager) Configure(ctx context.Context, req api.CertificateSettingsRequ
 	return Settings(m.cfg.Known()), err
 }
 
-// SetHook adds or replaces a hook.
+// SetHook adds or replaces a DNS hook, which is a program that edits DNS records.
 func (m *Manager) SetHook(ctx context.Context, h api.DNSHook) (api.CertificateSettings, error) {
 	return m.changeHooks(ctx, func(_ *state.State, hooks map[string]state.DNSHook) error {
 		if err := checkHook(h, m.cfg.AllowRoot); err != nil {
@@ -103,7 +103,7 @@ func (m *Manager) SetHook(ctx context.Context, h api.DNSHook) (api.CertificateSe
 	})
 }
 
-// RemoveHook refuses a hook that is in use: that would show only when a renewal fails.
+// RemoveHook removes a DNS hook. It refuses while the hook is in use, because the mistake would otherwise show only when a renewal fails.
 func (m *Manager) RemoveHook(ctx context.Context, name string) (api.CertificateSettings, error) {
 	return m.changeHooks(ctx, func(s *state.State, hooks map[string]state.DNSHook) error {
 		if _, known := hooks[name]; !known {
@@ -122,7 +122,7 @@ func (m *Manager) RemoveHook(ctx context.Context, name string) (api.CertificateS
 }
 
 func (m *Manager) changeHooks(ctx context.Context, edit func(*state.State, map[string]state.DNSHook) error) (api.CertificateSettings, error) {
-	err := m.change(ctx, func(s *state.State) (state.Command, error) {
+	err := m.proposeWithRetry(ctx, func(s *state.State) (state.Command, error) {
 		settings := s.Cluster.Issuers.Settings
 		settings.Hooks = maps.Collect(maps.All(settings.Hooks))
 		return state.SetIssuers{Settings: &settings}, edit(s, settings.Hooks)

@@ -18,10 +18,10 @@ import (
 	"github.com/isonomia-mesh/isonomia/node/internal/monitor/notify"
 )
 
-const maxSetting = 2 << 10 // bytes
+const maxSettingBytes = 2 << 10 // bytes of one certificate setting or DNS hook
 
-// changedSettings checks a request and applies it. It returns a new EAB key apart, to be encrypted.
-func changedSettings(s state.ACMESettings, req api.CertificateSettingsRequest) (_ state.ACMESettings, eabKey string, err error) {
+// applySettingsRequest validates req and applies it to s. A new external account (EAB) key is returned separately, for the caller to encrypt.
+func applySettingsRequest(s state.ACMESettings, req api.CertificateSettingsRequest) (_ state.ACMESettings, eabKey string, err error) {
 	set := func(field, to *string, parse func(string) (string, error)) {
 		if to == nil || err != nil {
 			return
@@ -32,7 +32,7 @@ func changedSettings(s state.ACMESettings, req api.CertificateSettingsRequest) (
 	}
 	former := s.Directory
 	if set(&s.Directory, req.Directory, parseDirectory); s.Directory != former {
-		s.Roots, s.EABKeyID, s.EABKey = "", "", nil // they were for another CA
+		s.Roots, s.EABKeyID, s.EABKey = "", "", nil // these settings belonged to the previous CA
 	}
 	set(&s.Roots, req.CA, parseRoots)
 	set(&s.Email, req.Email, parseEmail)
@@ -45,8 +45,8 @@ func changedSettings(s state.ACMESettings, req api.CertificateSettingsRequest) (
 	case err != nil:
 	case (req.EABKeyID != nil && s.EABKeyID != "") != (eabKey != ""):
 		err = errors.New("an external ACME account needs both the id of its key and the key")
-	case max(len(s.Directory), len(s.Email), len(s.Resolver), len(s.EABKeyID), len(eabKey)) > maxSetting:
-		err = fmt.Errorf("a certificate setting can have at most %d bytes", maxSetting)
+	case max(len(s.Directory), len(s.Email), len(s.Resolver), len(s.EABKeyID), len(eabKey)) > maxSettingBytes:
+		err = fmt.Errorf("a certificate setting can have at most %d bytes", maxSettingBytes)
 	}
 	return s, eabKey, err
 }
@@ -96,7 +96,7 @@ func parseResolver(text string) (string, error) {
 	return text, nil
 }
 
-// parseEABKey takes either alphabet of base64, as CAs differ in that.
+// parseEABKey accepts an external account key in standard or URL-safe base64, because CAs use both.
 func parseEABKey(text string) (string, error) {
 	text = strings.NewReplacer("+", "-", "/", "_", "=", "").Replace(text)
 	if _, err := base64.RawURLEncoding.DecodeString(text); err != nil {
@@ -117,8 +117,8 @@ func checkHook(h api.DNSHook, allowRoot bool) error {
 		return fmt.Errorf("the list %.70q contains an invalid system name", h.Systems)
 	case h.Wait < 0 || h.Wait > maxHookWait:
 		return fmt.Errorf("the time to wait for a DNS record must be from 0 to %v", maxHookWait)
-	case len(fmt.Sprint(h)) > maxSetting:
-		return fmt.Errorf("a DNS hook can have at most %d bytes: put a longer script into a file", maxSetting)
+	case len(fmt.Sprint(h)) > maxSettingBytes:
+		return fmt.Errorf("a DNS hook can have at most %d bytes: put a longer script into a file", maxSettingBytes)
 	}
 	_, err := notify.CommandUser(h.User, allowRoot)
 	return err

@@ -22,14 +22,17 @@ const (
 	maxHookWait     = time.Hour
 )
 
-func txtRecord(host string) string { return "_acme-challenge." + strings.TrimPrefix(host, "*.") + "." }
+func challengeRecordName(host string) string {
+	return "_acme-challenge." + strings.TrimPrefix(host, "*.") + "."
+}
 
-// presentDNS is presentHTTP for DNS-01. A firewall may hide the name servers from the cluster, so the CA is told in the end anyway.
-func (j *job) presentDNS(ctx context.Context, ch acme.Challenge) (doubt string, err error) {
+// presentDNS publishes a DNS-01 challenge, and waits for the TXT record to appear. A timeout only sets doubt and is not an error, because a firewall
+// may hide the name servers from the cluster.
+func (j *hostJob) presentDNS(ctx context.Context, ch acme.Challenge) (doubt string, err error) {
 	by, _ := j.Need.Ingress.Challenger()
-	record, value := txtRecord(j.host), ch.DNS01KeyAuthorization()
-	written := j.Have.Challenge.Answer == value && j.propagated(ctx, record, value)
-	if err := j.announce(ctx, state.DNSChallenge(record, value, by)); err != nil || written {
+	record, value := challengeRecordName(j.host), ch.DNS01KeyAuthorization()
+	written := j.Have.Challenge.Answer == value && j.isTXTPropagated(ctx, record, value)
+	if err := j.recordChallenge(ctx, state.DNSChallenge(record, value, by)); err != nil || written {
 		return "", err
 	}
 	if err := j.writeRecord(ctx, (*dnsprovider.Name).Present); err != nil {
@@ -37,7 +40,7 @@ func (j *job) presentDNS(ctx context.Context, ch acme.Challenge) (doubt string, 
 	}
 	patience := cmp.Or(j.s.Cluster.Issuers.Settings.Hooks[by.Hook].Wait, defaultHookWait)
 	pauses := wait.Backoff{First: 250 * time.Millisecond, Most: 10 * time.Second}
-	for end := time.Now().Add(patience); !j.propagated(ctx, record, value); wait.For(ctx, pauses.Next()) {
+	for end := time.Now().Add(patience); !j.isTXTPropagated(ctx, record, value); wait.For(ctx, pauses.Next()) {
 		if ctx.Err() != nil || time.Now().After(end) {
 			return fmt.Sprintf("the TXT record %s did not appear in DNS within %v", record, patience), ctx.Err()
 		}
@@ -45,17 +48,17 @@ func (j *job) presentDNS(ctx context.Context, ch acme.Challenge) (doubt string, 
 	return "", nil
 }
 
-// openRecord returns the host's TXT record at its provider.
-func (j *job) openRecord(by state.DNSProvider, record string) (*dnsprovider.Name, error) {
+// openRecord returns a handle for editing the host's TXT record at its DNS provider.
+func (j *hostJob) openRecord(by state.DNSProvider, record string) (*dnsprovider.Name, error) {
 	name, err := dnsprovider.Open(dnsprovider.Config{State: j.s, System: j.Have.System, Node: j.cfg.Node, Secret: j.secret, AllowRoot: j.cfg.AllowRoot}, by, record)
 	if errors.Is(err, dnsprovider.ErrHookUser) {
 		return nil, err
 	}
-	return name, as(plan.SetbackInput, err)
+	return name, withFailureKind(plan.SetbackInput, err)
 }
 
-// writeRecord presents the recorded challenge, or cleans it up.
-func (j *job) writeRecord(ctx context.Context, write func(*dnsprovider.Name, context.Context, string) error) error {
+// writeRecord calls write, which creates or deletes the TXT record of the challenge that State records.
+func (j *hostJob) writeRecord(ctx context.Context, write func(*dnsprovider.Name, context.Context, string) error) error {
 	ch := j.Have.Challenge
 	name, err := j.openRecord(ch.Writer(), ch.Record)
 	if err == nil {

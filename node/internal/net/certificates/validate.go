@@ -15,13 +15,13 @@ import (
 )
 
 const (
-	clockSlack    = 5 * time.Minute // by which the clock of a CA may be ahead
+	maxClockSkew  = 5 * time.Minute // how far the CA's clock may be ahead of this node's
 	minRSABits    = 2048
 	byteOrderMark = "\ufeff"
 )
 
-// validate returns a pair if clients that trust its issuer would accept it for the host.
-func validate(host string, chain, key []byte, now time.Time) (tls.Certificate, error) {
+// validateKeyPair parses a PEM chain and key, and checks that clients that trust the issuer would accept them for host.
+func validateKeyPair(host string, chain, key []byte, now time.Time) (tls.Certificate, error) {
 	chain, key = bytes.TrimPrefix(chain, []byte(byteOrderMark)), bytes.TrimPrefix(key, []byte(byteOrderMark))
 	begun := bytes.Count(chain, []byte("-----BEGIN CERTIFICATE-----"))
 	pair, err := tls.X509KeyPair(chain, key)
@@ -55,13 +55,13 @@ func validateLeaf(host string, leaf *x509.Certificate, now time.Time) error {
 	case leaf.VerifyHostname(host) != nil: // a wildcard host matches only the same wildcard
 		return fmt.Errorf("the certificate is not for %s, but for %s", host, strings.Join(leaf.DNSNames, ", "))
 	case now.After(leaf.NotAfter):
-		return fmt.Errorf("the certificate expired at %s", stamp(leaf.NotAfter))
+		return fmt.Errorf("the certificate expired at %s", formatTime(leaf.NotAfter))
 	case len(leaf.ExtKeyUsage) > 0 && !slices.ContainsFunc(leaf.ExtKeyUsage, forServers):
 		return errors.New("the certificate is not for servers: its extended key usage lacks serverAuth")
 	case isRSA && rsaKey.N.BitLen() < minRSABits:
 		return fmt.Errorf("the key has %d bits, and clients require at least %d", rsaKey.N.BitLen(), minRSABits)
-	case now.Add(clockSlack).Before(leaf.NotBefore):
-		return &setbackError{err: fmt.Errorf("the certificate is not valid before %s", stamp(leaf.NotBefore)), until: leaf.NotBefore}
+	case now.Add(maxClockSkew).Before(leaf.NotBefore):
+		return &attemptError{err: fmt.Errorf("the certificate is not valid before %s", formatTime(leaf.NotBefore)), until: leaf.NotBefore}
 	}
 	return nil
 }

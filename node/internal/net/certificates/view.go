@@ -11,11 +11,11 @@ import (
 	"github.com/isonomia-mesh/isonomia/node/api"
 )
 
-// List describes the certificates of the systems that a caller may see, by host.
+// List describes the certificates of the systems that the caller may see, sorted by host.
 func List(s *state.State, now time.Time, maySee func(system string) bool) []api.Certificate {
 	needs, all := allNeeds(s), []api.Certificate{}
 	for _, host := range state.SortedKeys(needs) {
-		c := describe(s, plan.CertificateCase{Need: needs[host], Have: s.Certificates.At(host), Now: now})
+		c := describeCertificate(s, plan.CertificateCase{Need: needs[host], Have: s.Certificates.At(host), Now: now})
 		if maySee(c.System) && (c.State != api.CertificateUnused || c.Serial != "") {
 			all = append(all, c)
 		}
@@ -23,7 +23,7 @@ func List(s *state.State, now time.Time, maySee func(system string) bool) []api.
 	return all
 }
 
-func describe(s *state.State, k plan.CertificateCase) api.Certificate {
+func describeCertificate(s *state.State, k plan.CertificateCase) api.Certificate {
 	k.Have = k.Tidied()
 	c := k.Have
 	out := api.Certificate{Host: c.Host, System: c.System, State: api.CertificateValid, Source: string(cmp.Or(c.Issued.Source, k.Need.Source)),
@@ -57,7 +57,7 @@ func hintFor(need plan.CertificateNeed) string {
 	return hint.ForSystem(need.System, health.CertificateHint(need))
 }
 
-// Root returns the root of the local CA.
+// Root returns the root certificate of the cluster's local CA.
 func Root(s *state.State) (api.LocalRoot, error) {
 	if root := s.Cluster.Issuers.Local.Root; root != "" {
 		return api.LocalRoot{Certificate: root}, nil
@@ -66,7 +66,7 @@ func Root(s *state.State) (api.LocalRoot, error) {
 		Hint: "The local CA is created for the first host that needs it, such as shop.localhost. Deploy such a host first."}
 }
 
-// Settings returns the settings without their secret.
+// Settings returns the certificate settings, without the secret external account key.
 func Settings(s *state.State) api.CertificateSettings {
 	have, account := s.Cluster.Issuers.Settings, s.Cluster.Issuers.Account
 	out := api.CertificateSettings{Directory: cmp.Or(have.Directory, plan.LetsEncrypt), Default: have.Directory == "", CA: have.Roots, Email: have.Email,

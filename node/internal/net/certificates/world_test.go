@@ -194,9 +194,7 @@ func (w *world) propose(ctx context.Context, c state.Command) (err error) {
 
 func (w *world) must(_ any, err error) {
 	w.t.Helper()
-	if err != nil {
-		w.t.Fatal(err)
-	}
+	testkit.Check(w.t, err)
 }
 
 func (w *world) configure(req api.CertificateSettingsRequest) {

@@ -17,38 +17,38 @@ import (
 )
 
 const (
-	maxAnswer      = 1 << 20 // bytes
-	longestBackOff = 10 * time.Minute
+	maxResponseBytes = 1 << 20 // limits a response from the Cloudflare API
+	maxRetryAfter    = 10 * time.Minute
 )
 
 var errNoZone = errors.New("no such zone")
 
-// cloudflareName uses libdns's provider, and sends its requests. That provider lists whole zones, knows neither the orange cloud
-// nor rate limits, and trusts each answer to be whole.
-type cloudflareName struct {
+// cloudflareBackend wraps libdns's Cloudflare provider and intercepts its HTTP requests, because that provider lists whole zones, ignores
+// Cloudflare's proxy setting ("orange cloud") and rate limits, and assumes that each response is complete.
+type cloudflareBackend struct {
 	cloudflare.Provider
 	client     http.Client
-	secret     string // the name of the token
+	secretName string // name of the secret that holds the API token, for error messages
 	name, zone string
-	proxied    bool // Cloudflare stands before the name's addresses, so it must stand before new ones
+	proxied    bool // the existing records use Cloudflare's proxy, so new records must use it too
 
-	// These are of the last look-up.
+	// The records that the last lookup listed, and the API URL that it used.
 	listed     []cloudflareRecord
 	recordsURL string
 }
 
-func newCloudflare(transport http.RoundTripper, secret, token, name string) (*cloudflareName, error) {
+func newCloudflare(transport http.RoundTripper, secret, token, name string) (*cloudflareBackend, error) {
 	if token == "" || strings.ContainsFunc(token, func(r rune) bool { return r <= ' ' || r > '~' }) {
 		return nil, fmt.Errorf("secret %s is not a Cloudflare API token: set it to the token alone", secret)
 	}
-	c := &cloudflareName{secret: secret, name: name, client: http.Client{Transport: transport, Timeout: requestTimeout,
+	c := &cloudflareBackend{secretName: secret, name: name, client: http.Client{Transport: transport, Timeout: requestTimeout,
 		CheckRedirect: func(*http.Request, []*http.Request) error { return http.ErrUseLastResponse }}}
 	c.APIToken, c.HTTPClient = token, c
 	return c, nil
 }
 
-func (c *cloudflareName) lookUp(ctx context.Context) (zone string, records []libdns.RR, err error) {
-	zones := zonesOf(c.name)
+func (c *cloudflareBackend) lookUp(ctx context.Context) (zone string, records []libdns.RR, err error) {
+	zones := candidateZones(c.name)
 	if c.zone != "" {
 		zones = []string{c.zone}
 	}
@@ -69,11 +69,11 @@ func (c *cloudflareName) lookUp(ctx context.Context) (zone string, records []lib
 		}
 		return zone, records, err
 	}
-	return "", nil, fmt.Errorf("the token in secret %s cannot read any Cloudflare zone that contains %s", c.secret, c.name)
+	return "", nil, fmt.Errorf("the token in secret %s cannot read any Cloudflare zone that contains %s", c.secretName, c.name)
 }
 
-// envelope has the parts of an answer that the provider overlooks.
-type envelope struct {
+// cloudflareResponse has the fields of an API response that the libdns provider does not check.
+type cloudflareResponse struct {
 	Result json.RawMessage `json:"result"`
 	Info   struct {
 		PerPage int `json:"per_page"`
@@ -95,7 +95,7 @@ func describeErrors(all []cloudflareError) (text string) {
 }
 
 // Do implements cloudflare.HTTPClient.
-func (c *cloudflareName) Do(req *http.Request) (*http.Response, error) {
+func (c *cloudflareBackend) Do(req *http.Request) (*http.Response, error) {
 	query := req.URL.Query()
 	listsZone := req.Method == http.MethodGet && strings.HasSuffix(req.URL.Path, "/dns_records") && !query.Has("name")
 	if listsZone {
@@ -129,16 +129,16 @@ func (c *cloudflareName) Do(req *http.Request) (*http.Response, error) {
 	return resp, nil
 }
 
-// send returns an answer that reports success, with its body in memory.
-func (c *cloudflareName) send(req *http.Request) (resp *http.Response, answer envelope, err error) {
+// send makes an API request, and returns an error unless Cloudflare reports success. The response body is buffered in memory.
+func (c *cloudflareBackend) send(req *http.Request) (resp *http.Response, answer cloudflareResponse, err error) {
 	var body []byte
 	if resp, err = c.client.Do(req); err == nil {
-		body, err = io.ReadAll(io.LimitReader(resp.Body, maxAnswer))
+		body, err = io.ReadAll(io.LimitReader(resp.Body, maxResponseBytes))
 		err = errors.Join(err, resp.Body.Close())
 		resp.Body = io.NopCloser(bytes.NewReader(body))
 	}
 	if err != nil {
-		return nil, answer, fmt.Errorf("the request to the Cloudflare API failed: %w", innermost(err))
+		return nil, answer, fmt.Errorf("the request to the Cloudflare API failed: %w", unwrapNetError(err))
 	}
 	if json.Unmarshal(body, &answer) == nil && resp.StatusCode == http.StatusOK && len(answer.Errors) == 0 {
 		return resp, answer, nil
@@ -147,10 +147,10 @@ func (c *cloudflareName) send(req *http.Request) (resp *http.Response, answer en
 	malformedToken := resp.StatusCode == http.StatusBadRequest && strings.HasSuffix(req.URL.Path, "/zones")
 	switch {
 	case resp.StatusCode == http.StatusUnauthorized, resp.StatusCode == http.StatusForbidden, malformedToken:
-		failure.text += fmt.Sprintf(". Secret %s must be a token that may read the zone and edit its DNS", c.secret)
+		failure.text += fmt.Sprintf(". Secret %s must be a token that may read the zone and edit its DNS", c.secretName)
 	case resp.StatusCode == http.StatusTooManyRequests:
-		seconds, _ := strconv.ParseUint(resp.Header.Get("Retry-After"), 10, 16) // without one, the usual pause
-		failure.RetryAt = time.Now().Add(min(time.Duration(seconds)*time.Second, longestBackOff))
+		seconds, _ := strconv.ParseUint(resp.Header.Get("Retry-After"), 10, 16) // without a valid header, the caller's normal back-off applies
+		failure.RetryAt = time.Now().Add(min(time.Duration(seconds)*time.Second, maxRetryAfter))
 	}
 	return nil, answer, failure
 }

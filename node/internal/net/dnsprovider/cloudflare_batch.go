@@ -11,8 +11,8 @@ import (
 	"github.com/libdns/libdns"
 )
 
-// batch is one transaction at Cloudflare, for which libdns has no call. Deletes come first.
-type batch struct {
+// cloudflareBatch is one transaction of the Cloudflare API, which libdns does not support. Cloudflare applies the deletes first.
+type cloudflareBatch struct {
 	Deletes []cloudflareRecord `json:"deletes,omitempty"`
 	Patches []cloudflareRecord `json:"patches,omitempty"`
 	Posts   []cloudflareRecord `json:"posts,omitempty"`
@@ -27,28 +27,28 @@ type cloudflareRecord struct {
 	Proxied bool   `json:"proxied,omitempty"`
 }
 
-func (c *cloudflareName) replaceAlias(ctx context.Context, _ string, alias, addresses []libdns.Record) error {
-	var b batch
-	for _, r := range c.listedAs(alias) {
+func (c *cloudflareBackend) replaceAlias(ctx context.Context, _ string, alias, addresses []libdns.Record) error {
+	var b cloudflareBatch
+	for _, r := range c.findListed(alias) {
 		b.Deletes = append(b.Deletes, cloudflareRecord{ID: r.ID})
 	}
 	for _, address := range addresses {
 		r := address.RR()
 		b.Posts = append(b.Posts, cloudflareRecord{Type: r.Type, Name: c.name, Content: r.Data, TTL: int(r.TTL / time.Second), Proxied: c.proxied})
 	}
-	return c.commit(ctx, b)
+	return c.sendBatch(ctx, b)
 }
 
-func (c *cloudflareName) retime(ctx context.Context, _ string, records []libdns.Record) error {
-	patches := c.listedAs(records)
+func (c *cloudflareBackend) setTTL(ctx context.Context, _ string, records []libdns.Record) error {
+	patches := c.findListed(records)
 	for i := range patches {
 		patches[i].TTL = int(records[0].RR().TTL / time.Second)
 	}
-	return c.commit(ctx, batch{Patches: patches})
+	return c.sendBatch(ctx, cloudflareBatch{Patches: patches})
 }
 
-// listedAs returns the records as the last look-up had them.
-func (c *cloudflareName) listedAs(records []libdns.Record) (found []cloudflareRecord) {
+// findListed returns Cloudflare's version of the given records, including their ids, from the last lookup.
+func (c *cloudflareBackend) findListed(records []libdns.Record) (found []cloudflareRecord) {
 	for _, record := range records {
 		for _, have := range c.listed {
 			if r := record.RR(); have.Type == r.Type && strings.EqualFold(have.Content, strings.TrimSuffix(r.Data, ".")) {
@@ -59,7 +59,7 @@ func (c *cloudflareName) listedAs(records []libdns.Record) (found []cloudflareRe
 	return found
 }
 
-func (c *cloudflareName) commit(ctx context.Context, b batch) error {
+func (c *cloudflareBackend) sendBatch(ctx context.Context, b cloudflareBatch) error {
 	body, err := json.Marshal(b)
 	if err != nil {
 		return err

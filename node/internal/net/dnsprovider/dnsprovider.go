@@ -1,5 +1,5 @@
-// Package dnsprovider reads and writes the records of one name at a DNS provider: Cloudflare, a server that takes dynamic updates,
-// or a hook. It decides nothing. Every write may be repeated.
+// Package dnsprovider reads and writes the records of one name at a DNS provider: Cloudflare, a server that accepts dynamic updates, or a user's hook
+// program. The caller decides what to write. Every write is idempotent.
 package dnsprovider
 
 import (
@@ -23,11 +23,11 @@ import (
 const (
 	requestTimeout = 10 * time.Second
 	challengeTTL   = time.Minute
-	maxReason      = 400 // bytes
-	maxName        = 255 // bytes
+	maxReasonBytes = 400 // limits the text of an Error
+	maxValueBytes  = 255 // limits a listed record value
 )
 
-// The types of record that this package handles.
+// The DNS record types that this package handles.
 const (
 	typeA     = "A"
 	typeAAAA  = "AAAA"
@@ -35,49 +35,49 @@ const (
 	typeTXT   = "TXT"
 )
 
-// backend is a provider, for one name.
+// backend reads and writes the records of one DNS name at one kind of provider.
 type backend interface {
 	libdns.RecordAppender
 	libdns.RecordDeleter
-	// lookUp returns the name's zone and its records. A TTL of 0 is unknown, or not ours to choose.
+	// lookUp returns the name's zone and its records. A TTL of 0 means that the TTL is unknown or cannot be changed.
 	lookUp(ctx context.Context) (zone string, records []libdns.RR, err error)
-	// retime gives existing records another TTL, without a moment in which their name has none.
-	retime(ctx context.Context, zone string, records []libdns.Record) error
-	// replaceAlias leaves the name with its CNAME unless it gets an address.
+	// setTTL changes the TTL of existing records, without ever leaving the name with no records.
+	setTTL(ctx context.Context, zone string, records []libdns.Record) error
+	// replaceAlias replaces a CNAME with address records. If no address can be added, the CNAME stays.
 	replaceAlias(ctx context.Context, zone string, alias, addresses []libdns.Record) error
 }
 
-// Config says who writes.
+// Config identifies the system and node that write the records, and provides their secrets.
 type Config struct {
 	State  *state.State
 	System string
-	Node   string // id; a hook runs there
+	Node   string // id of this node, on which a hook runs
 	// Secret returns the value of one of the system's secrets.
 	Secret    func(name string) ([]byte, error)
-	AllowRoot bool              // a hook may run as root
-	Transport http.RoundTripper // to Cloudflare; nil: the default
+	AllowRoot bool              // whether a hook may run as root
+	Transport http.RoundTripper // for requests to Cloudflare; nil means the default transport
 }
 
-// Error is a failure of a provider. Its text has no secret.
+// Error is a failure of a DNS provider. Secrets are redacted from its text.
 type Error struct {
 	text string
-	// Output is what a hook wrote to standard error. It is not for State, which every node can read.
+	// Output is what a hook wrote to standard error. It must not be stored in State, which every node can read.
 	Output string
-	// RetryAt is the provider's word, if it has limited the rate of requests.
+	// RetryAt is the earliest time for a retry, if the provider has reported a rate limit.
 	RetryAt time.Time
 }
 
 func (e *Error) Error() string { return e.text }
 
-// Name is a name at its provider. It is not safe for concurrent use.
+// Name is a handle for the records of one DNS name at its provider. It is not safe for concurrent use.
 type Name struct {
 	backend backend
 	name    string // without a final dot
-	zone    string // "" before the first look-up
+	zone    string // empty before the first lookup
 	secrets map[string][]byte
 }
 
-// Open checks what can be checked without the provider.
+// Open returns a handle for a DNS name. It validates the settings and secrets, but does not contact the provider.
 func Open(cfg Config, p state.DNSProvider, name string) (n *Name, err error) {
 	n = &Name{name: strings.TrimSuffix(name, "."), secrets: map[string][]byte{}}
 	for _, secret := range p.Secrets() {
@@ -89,7 +89,7 @@ func Open(cfg Config, p state.DNSProvider, name string) (n *Name, err error) {
 	case state.DNSCloudflare:
 		n.backend, err = newCloudflare(cfg.Transport, p.Secret, login, n.name)
 	case state.DNSUpdate:
-		n.backend, err = newUpdater(p, login, n.name)
+		n.backend, err = newRFC2136Backend(p, login, n.name)
 	case state.DNSByHook:
 		n.backend, err = newHook(cfg, p, n.secrets, n.name)
 	default:
@@ -98,12 +98,12 @@ func Open(cfg Config, p state.DNSProvider, name string) (n *Name, err error) {
 	return n, err
 }
 
-// Addresses returns the sorted values of the name's A, AAAA and CNAME records, and the TTLs of those whose TTL can be chosen.
+// Addresses returns the sorted values of the name's A, AAAA and CNAME records. ttls has the TTL of each value whose TTL can be changed.
 func (n *Name) Addresses(ctx context.Context) (values []string, ttls map[string]time.Duration, err error) {
 	records, err := n.lookUp(ctx)
 	ttls = map[string]time.Duration{}
 	for _, r := range records {
-		value := health.PlainText(strings.ToLower(strings.TrimSuffix(r.Data, ".")), maxName)
+		value := health.PlainText(strings.ToLower(strings.TrimSuffix(r.Data, ".")), maxValueBytes)
 		if ip, err := netip.ParseAddr(value); err == nil {
 			value = ip.String()
 		}
@@ -124,35 +124,36 @@ func (n *Name) Addresses(ctx context.Context) (values []string, ttls map[string]
 func (n *Name) lookUp(ctx context.Context) ([]libdns.RR, error) {
 	zone, records, err := n.backend.lookUp(ctx)
 	if err != nil {
-		return nil, n.failure(err)
+		return nil, n.redactedError(err)
 	}
 	n.zone = zone
 	return records, nil
 }
 
-// Add publishes addresses. Like Delete and Retime, it must follow Addresses.
+// Add creates address records. Addresses must be called first, because it finds the zone; the same holds for Delete and Retime.
 func (n *Name) Add(ctx context.Context, values []string, ttl time.Duration) error {
-	_, err := n.backend.AppendRecords(ctx, n.zone, n.records(values, ttl))
-	return n.failure(err)
+	_, err := n.backend.AppendRecords(ctx, n.zone, n.toLibdnsRecords(values, ttl))
+	return n.redactedError(err)
 }
 
-// Delete withdraws values.
+// Delete removes the records with the given values.
 func (n *Name) Delete(ctx context.Context, values []string) error {
-	_, err := n.backend.DeleteRecords(ctx, n.zone, n.records(values, 0))
-	return n.failure(err)
+	_, err := n.backend.DeleteRecords(ctx, n.zone, n.toLibdnsRecords(values, 0))
+	return n.redactedError(err)
 }
 
-// ReplaceAlias publishes addresses in place of a CNAME, beside which a name takes no other record. If they are refused, that stays.
+// ReplaceAlias replaces a CNAME with address records, because DNS allows no other record beside a CNAME. If the provider refuses the addresses, the
+// CNAME stays.
 func (n *Name) ReplaceAlias(ctx context.Context, alias, values []string, ttl time.Duration) error {
-	return n.failure(n.backend.replaceAlias(ctx, n.zone, n.records(alias, 0), n.records(values, ttl)))
+	return n.redactedError(n.backend.replaceAlias(ctx, n.zone, n.toLibdnsRecords(alias, 0), n.toLibdnsRecords(values, ttl)))
 }
 
-// Retime gives published addresses another TTL.
+// Retime changes the TTL of existing address records.
 func (n *Name) Retime(ctx context.Context, values []string, ttl time.Duration) error {
-	return n.failure(n.backend.retime(ctx, n.zone, n.records(values, ttl)))
+	return n.redactedError(n.backend.setTTL(ctx, n.zone, n.toLibdnsRecords(values, ttl)))
 }
 
-func (n *Name) records(values []string, ttl time.Duration) (records []libdns.Record) {
+func (n *Name) toLibdnsRecords(values []string, ttl time.Duration) (records []libdns.Record) {
 	relative := libdns.RelativeName(n.name, n.zone)
 	for _, value := range values {
 		if ip, err := netip.ParseAddr(value); err == nil {
@@ -164,32 +165,32 @@ func (n *Name) records(values []string, ttl time.Duration) (records []libdns.Rec
 	return records
 }
 
-// Present adds the TXT record of a challenge.
+// Present adds the TXT record of an ACME challenge.
 func (n *Name) Present(ctx context.Context, text string) error {
-	return n.writeText(ctx, text, true, n.backend.AppendRecords)
+	return n.writeTXTRecord(ctx, text, true, n.backend.AppendRecords)
 }
 
-// CleanUp deletes it.
+// CleanUp deletes the TXT record of an ACME challenge.
 func (n *Name) CleanUp(ctx context.Context, text string) error {
-	return n.writeText(ctx, text, false, n.backend.DeleteRecords)
+	return n.writeTXTRecord(ctx, text, false, n.backend.DeleteRecords)
 }
 
-func (n *Name) writeText(ctx context.Context, text string, adds bool, write func(context.Context, string, []libdns.Record) ([]libdns.Record, error)) error {
-	if _, isHook := n.backend.(*hook); !isHook { // one that only answers challenges cannot list
+func (n *Name) writeTXTRecord(ctx context.Context, text string, adds bool, write func(context.Context, string, []libdns.Record) ([]libdns.Record, error)) error {
+	if _, isHook := n.backend.(*hookBackend); !isHook { // a hook written only for ACME challenges may not support listing
 		records, err := n.lookUp(ctx)
 		if err != nil || adds && slices.ContainsFunc(records, func(r libdns.RR) bool { return r.Type == typeTXT && r.Data == text }) {
 			return err
 		}
 		if i := slices.IndexFunc(records, func(r libdns.RR) bool { return r.Type == typeCNAME }); i >= 0 && adds {
-			return n.failure(fmt.Errorf("%s is a CNAME for %s, and so cannot have a TXT record: delete the CNAME, or use a DNS hook that writes to its target", n.name, strings.TrimSuffix(records[i].Data, ".")))
+			return n.redactedError(fmt.Errorf("%s is a CNAME for %s, and so cannot have a TXT record: delete the CNAME, or use a DNS hook that writes to its target", n.name, strings.TrimSuffix(records[i].Data, ".")))
 		}
 	}
 	_, err := write(ctx, n.zone, []libdns.Record{libdns.TXT{Name: libdns.RelativeName(n.name, n.zone), TTL: challengeTTL, Text: text}})
-	return n.failure(err)
+	return n.redactedError(err)
 }
 
-// failure turns any error into an Error.
-func (n *Name) failure(err error) error {
+// redactedError converts err to an *Error without secrets in its text and output. It returns nil for nil.
+func (n *Name) redactedError(err error) error {
 	if err == nil {
 		return nil
 	}
@@ -197,7 +198,7 @@ func (n *Name) failure(err error) error {
 	if inner, ok := errors.AsType[*Error](err); ok {
 		e = *inner
 	}
-	e.text, e.Output = health.PlainText(n.redact(err.Error()), maxReason), health.PlainText(n.redact(e.Output), state.MaxOutput)
+	e.text, e.Output = health.PlainText(n.redact(err.Error()), maxReasonBytes), health.PlainText(n.redact(e.Output), state.MaxOutput)
 	return &e
 }
 
@@ -212,8 +213,8 @@ func (n *Name) redact(text string) string {
 	return text
 }
 
-// zonesOf returns the names that could be a name's zone, the longest first.
-func zonesOf(name string) (zones []string) {
+// candidateZones returns the domains that could be the DNS zone of name, longest first.
+func candidateZones(name string) (zones []string) {
 	for zone := name; zone != ""; _, zone, _ = strings.Cut(zone, ".") {
 		if !strings.HasPrefix(zone, "*") {
 			zones = append(zones, zone)
@@ -222,8 +223,8 @@ func zonesOf(name string) (zones []string) {
 	return zones
 }
 
-// innermost leaves out the URL and this end's port, which differ from one try to the next.
-func innermost(err error) error {
+// unwrapNetError strips the URL and the local port from a network error, because they differ between retries.
+func unwrapNetError(err error) error {
 	if failed, ok := errors.AsType[*net.OpError](err); ok {
 		return failed.Err
 	}

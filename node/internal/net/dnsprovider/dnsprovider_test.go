@@ -38,9 +38,7 @@ func (z zone) open(t *testing.T, name, login string) *Name {
 	t.Helper()
 	z.cfg.Secret = func(string) ([]byte, error) { return []byte(login), nil }
 	n, err := Open(z.cfg, z.provider, name)
-	if err != nil {
-		t.Fatal(err)
-	}
+	testkit.Check(t, err)
 	return n
 }
 
@@ -64,9 +62,7 @@ func hookZone(t *testing.T) zone {
 		path := filepath.Join(dir, name+dnstest.Zone+".")
 		err = errors.Join(err, os.WriteFile(path, []byte(line), 0o600), os.Chmod(path, 0o666))
 	}
-	if err != nil {
-		t.Fatal(err)
-	}
+	testkit.Check(t, err)
 	s.Cluster.Issuers.Settings.Hooks = map[string]state.DNSHook{"zone": {Command: []string{"/bin/sh", "-c", hookScript, dir}, Env: []string{"TOKEN"}}}
 	return zone{provider: state.DNSProvider{Kind: state.DNSByHook, Hook: "zone", Env: map[string]string{"TOKEN": state.SecretPlaceholder("login")}},
 		cfg: Config{State: s}, login: "right", records: func(name string) []string {

@@ -19,28 +19,28 @@ import (
 	"github.com/isonomia-mesh/isonomia/node/internal/monitor/notify"
 )
 
-// The verbs of a hook. For challenges it is called as lego calls the program of its provider "exec".
+// The subcommands of a DNS hook. For ACME challenges, a hook is called like the program of lego's "exec" provider.
 const (
-	hookPresent = "present" // NAME TEXT
-	hookCleanUp = "cleanup" // NAME TEXT
-	hookList    = "list"    // NAME
-	hookAdd     = "add"     // NAME TYPE VALUE TTL
-	hookDelete  = "delete"  // NAME TYPE VALUE
+	hookPresent = "present" // arguments: NAME TEXT
+	hookCleanUp = "cleanup" // arguments: NAME TEXT
+	hookList    = "list"    // argument: NAME
+	hookAdd     = "add"     // arguments: NAME TYPE VALUE TTL
+	hookDelete  = "delete"  // arguments: NAME TYPE VALUE
 )
 
 const hookTimeout = 2 * time.Minute
 
-// hook is an admin's program.
-type hook struct {
-	what    string // for errors
-	command runner.Command
-	name    string // with a final dot
+// hookBackend edits DNS records by running a program that an administrator has configured.
+type hookBackend struct {
+	errorPrefix string
+	command     runner.Command
+	name        string // with a final dot
 }
 
-// ErrHookUser marks a hook whose user this node lacks, or may not use. Another leader may do better.
+// ErrHookUser means that the hook's Unix user does not exist on this node, or is not allowed. The hook may work on another leader.
 var ErrHookUser = errors.New("the DNS hook cannot run")
 
-func newHook(cfg Config, p state.DNSProvider, secrets map[string][]byte, name string) (*hook, error) {
+func newHook(cfg Config, p state.DNSProvider, secrets map[string][]byte, name string) (*hookBackend, error) {
 	set, err := plan.DNSHookFor(cfg.State, cfg.System, p.Hook, p.Env)
 	if err != nil {
 		return nil, err
@@ -50,7 +50,7 @@ func newHook(cfg Config, p state.DNSProvider, secrets map[string][]byte, name st
 	if err != nil {
 		return nil, fmt.Errorf("%w on %s: %w", ErrHookUser, node, err)
 	}
-	h := &hook{what: fmt.Sprintf("the DNS hook %s failed on %s", p.Hook, node), name: name + ".",
+	h := &hookBackend{errorPrefix: fmt.Sprintf("the DNS hook %s failed on %s", p.Hook, node), name: name + ".",
 		command: runner.Command{Program: set.Command[0], Args: set.Command[1:], User: user, Timeout: hookTimeout}}
 	for variable, text := range p.Env {
 		h.command.Env = append(h.command.Env, variable+"="+state.FillSecrets(text, secrets))
@@ -58,7 +58,7 @@ func newHook(cfg Config, p state.DNSProvider, secrets map[string][]byte, name st
 	return h, nil
 }
 
-func (h *hook) run(ctx context.Context, verb string, more ...string) (output string, err error) {
+func (h *hookBackend) run(ctx context.Context, verb string, more ...string) (output string, err error) {
 	cmd := h.command
 	cmd.Args = slices.Concat(cmd.Args, []string{verb, h.name}, more)
 	if verb == hookList {
@@ -67,25 +67,25 @@ func (h *hook) run(ctx context.Context, verb string, more ...string) (output str
 		err = runner.Run(ctx, cmd)
 	}
 	if failed, ok := errors.AsType[*runner.Error](err); ok && failed.Stderr != "" {
-		return "", &Error{text: fmt.Sprintf("%s: %v; isonomia events has its output", h.what, failed.Err), Output: failed.Stderr}
+		return "", &Error{text: fmt.Sprintf("%s: %v; isonomia events has its output", h.errorPrefix, failed.Err), Output: failed.Stderr}
 	} else if err != nil {
-		return "", fmt.Errorf("%s: %w", h.what, err)
+		return "", fmt.Errorf("%s: %w", h.errorPrefix, err)
 	}
 	return output, nil
 }
 
-func (h *hook) lookUp(ctx context.Context) (zone string, records []libdns.RR, err error) {
+func (h *hookBackend) lookUp(ctx context.Context) (zone string, records []libdns.RR, err error) {
 	output, err := h.run(ctx, hookList)
 	if err != nil {
 		return "", nil, err
 	}
 	if records, err = parseListing(output); err != nil {
-		return "", nil, &Error{text: fmt.Sprintf("%s: %v; isonomia events has its output", h.what, err), Output: output}
+		return "", nil, &Error{text: fmt.Sprintf("%s: %v; isonomia events has its output", h.errorPrefix, err), Output: output}
 	}
 	return "", records, nil
 }
 
-// parseListing reads an address or the target of a CNAME from each line, as dig +short prints them.
+// parseListing parses the output of a hook's list command: one IP address or CNAME target per line, as dig +short prints them.
 func parseListing(output string) (records []libdns.RR, err error) {
 	for line := range strings.Lines(output) {
 		value := strings.TrimSpace(line)
@@ -93,8 +93,8 @@ func parseListing(output string) (records []libdns.RR, err error) {
 		case value == "":
 		case err == nil && ip.Zone() == "":
 			records = append(records, libdns.Address{IP: ip}.RR())
-		case strings.HasSuffix(value, ".") && isHost(value):
-			return []libdns.RR{{Type: typeCNAME, Data: value}}, nil // what follows belongs to the target
+		case strings.HasSuffix(value, ".") && isValidHostName(value):
+			return []libdns.RR{{Type: typeCNAME, Data: value}}, nil // any further lines are the addresses of the CNAME's target
 		default:
 			return nil, errors.New("a line of the hook's output is neither an IP address nor a name with a final dot")
 		}
@@ -102,22 +102,22 @@ func parseListing(output string) (records []libdns.RR, err error) {
 	return records, nil
 }
 
-func isHost(text string) bool {
+func isValidHostName(text string) bool {
 	_, err := config.CanonicalHost(text)
 	return err == nil
 }
 
-func (h *hook) AppendRecords(ctx context.Context, _ string, records []libdns.Record) ([]libdns.Record, error) {
+func (h *hookBackend) AppendRecords(ctx context.Context, _ string, records []libdns.Record) ([]libdns.Record, error) {
 	return h.write(ctx, records, hookPresent, func(r libdns.RR) []string {
 		return []string{hookAdd, r.Type, r.Data, strconv.Itoa(int(r.TTL / time.Second))}
 	})
 }
 
-func (h *hook) DeleteRecords(ctx context.Context, _ string, records []libdns.Record) ([]libdns.Record, error) {
+func (h *hookBackend) DeleteRecords(ctx context.Context, _ string, records []libdns.Record) ([]libdns.Record, error) {
 	return h.write(ctx, records, hookCleanUp, func(r libdns.RR) []string { return []string{hookDelete, r.Type, r.Data} })
 }
 
-func (h *hook) write(ctx context.Context, records []libdns.Record, textVerb string, call func(libdns.RR) []string) ([]libdns.Record, error) {
+func (h *hookBackend) write(ctx context.Context, records []libdns.Record, textVerb string, call func(libdns.RR) []string) ([]libdns.Record, error) {
 	for _, record := range records {
 		args := call(record.RR())
 		if text, is := record.(libdns.TXT); is {
@@ -130,24 +130,24 @@ func (h *hook) write(ctx context.Context, records []libdns.Record, textVerb stri
 	return records, nil
 }
 
-// retime has nothing to do: a hook lists no TTLs.
-func (*hook) retime(context.Context, string, []libdns.Record) error { return nil }
+// setTTL does nothing, because a hook does not report TTLs.
+func (*hookBackend) setTTL(context.Context, string, []libdns.Record) error { return nil }
 
-// putBackTTL is one that every provider takes. The model's may be what it has refused.
-const putBackTTL = time.Hour
+// restoredCNAMETTL is a TTL that every provider accepts. The configured TTL may be the reason why the provider refused the new record.
+const restoredCNAMETTL = time.Hour
 
-// replaceAlias takes two steps, so it goes on even if its leader is deposed meanwhile.
-func (h *hook) replaceAlias(ctx context.Context, zone string, alias, addresses []libdns.Record) error {
+// replaceAlias deletes the CNAME and then adds an address. It ignores cancellation, so that a leader change cannot leave the name without records.
+func (h *hookBackend) replaceAlias(ctx context.Context, zone string, alias, addresses []libdns.Record) error {
 	ctx = context.WithoutCancel(ctx)
 	if _, err := h.DeleteRecords(ctx, zone, alias); err != nil {
 		return err
 	}
-	_, refused := h.AppendRecords(ctx, zone, addresses[:1]) // the next round adds the others
+	_, refused := h.AppendRecords(ctx, zone, addresses[:1]) // the caller's next round adds the other addresses
 	if refused == nil {
 		return nil
 	}
 	former := alias[0].RR()
-	former.TTL = putBackTTL
+	former.TTL = restoredCNAMETTL
 	if _, err := h.AppendRecords(ctx, zone, []libdns.Record{former}); err != nil {
 		return fmt.Errorf("%w; the host's previous CNAME record, which pointed to %s, could not be put back", refused, former.Data)
 	}

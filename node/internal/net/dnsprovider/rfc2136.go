@@ -15,42 +15,43 @@ import (
 	"github.com/isonomia-mesh/isonomia/model/state"
 )
 
-// clockFudge is by how many seconds the clocks of leader and server may differ, as RFC 8945 recommends.
-const clockFudge = 300
+// tsigFudgeSeconds is how far the clocks of the leader and the name server may differ. RFC 8945 recommends this value.
+const tsigFudgeSeconds = 300
 
-// updater changes a zone by dynamic updates (RFC 2136), signed with TSIG.
-type updater struct {
+// rfc2136Backend changes a DNS zone by dynamic updates, signed with TSIG.
+type rfc2136Backend struct {
 	state.DNSProvider
 	client     dns.Client
-	name, zone string // with final dots
+	name, zone string // both with a final dot
 }
 
-func newUpdater(p state.DNSProvider, key, name string) (*updater, error) {
+func newRFC2136Backend(p state.DNSProvider, key, name string) (*rfc2136Backend, error) {
 	if raw, err := base64.StdEncoding.DecodeString(key); err != nil || len(raw) == 0 {
 		return nil, fmt.Errorf("secret %s is not a TSIG key: set it to the key alone, in base64", p.Secret)
 	}
-	return &updater{DNSProvider: p, name: dns.Fqdn(name),
+	return &rfc2136Backend{DNSProvider: p, name: dns.Fqdn(name),
 		client: dns.Client{Net: "tcp", Timeout: requestTimeout, TsigSecret: map[string]string{dns.Fqdn(p.KeyName): key}}}, nil
 }
 
-// exchange returns a signed answer whose code is 0 or one of also. Queries are signed too: a server may choose its view by the key.
-func (u *updater) exchange(ctx context.Context, m *dns.Msg, also ...int) (*dns.Msg, error) {
+// exchange sends a signed message, and accepts a signed reply whose code is success or is listed in also. Even queries are signed, because a server
+// may choose its view by the key.
+func (u *rfc2136Backend) exchange(ctx context.Context, m *dns.Msg, also ...int) (*dns.Msg, error) {
 	m.RecursionDesired = false
-	answer, _, err := u.client.ExchangeContext(ctx, m.SetTsig(dns.Fqdn(u.KeyName), dns.Fqdn(u.Algorithm), clockFudge, time.Now().Unix()), u.Server)
+	answer, _, err := u.client.ExchangeContext(ctx, m.SetTsig(dns.Fqdn(u.KeyName), dns.Fqdn(u.Algorithm), tsigFudgeSeconds, time.Now().Unix()), u.Server)
 	switch {
 	case answer != nil && answer.IsTsig() != nil && answer.IsTsig().Error != 0:
-		return nil, fmt.Errorf("the name server %s %s", u.Server, u.explain(int(answer.IsTsig().Error)))
+		return nil, fmt.Errorf("the name server %s %s", u.Server, u.describeErrorCode(int(answer.IsTsig().Error)))
 	case answer != nil && answer.Rcode != dns.RcodeSuccess && !slices.Contains(also, answer.Rcode):
-		return nil, fmt.Errorf("the name server %s %s", u.Server, u.explain(answer.Rcode))
+		return nil, fmt.Errorf("the name server %s %s", u.Server, u.describeErrorCode(answer.Rcode))
 	case err != nil:
-		return nil, fmt.Errorf("the name server %s cannot be queried: %w", u.Server, innermost(err))
+		return nil, fmt.Errorf("the name server %s cannot be queried: %w", u.Server, unwrapNetError(err))
 	case answer.IsTsig() == nil && answer.Rcode != dns.RcodeRefused:
 		return nil, fmt.Errorf("the name server %s does not sign its answer", u.Server)
 	}
 	return answer, nil
 }
 
-func (u *updater) explain(code int) string {
+func (u *rfc2136Backend) describeErrorCode(code int) string {
 	why := map[int]string{
 		dns.RcodeBadKey:  fmt.Sprintf("does not know the key %s with %s, or does not let it change %s", u.KeyName, u.Algorithm, u.name),
 		dns.RcodeBadSig:  fmt.Sprintf("has a different key from the one in secret %s", u.Secret),
@@ -64,8 +65,8 @@ func (u *updater) explain(code int) string {
 	return fmt.Sprintf("%s (%s)", why, dns.RcodeToString[code])
 }
 
-// query returns the records of a name itself.
-func (u *updater) query(ctx context.Context, name string, kind uint16) ([]dns.RR, error) {
+// query returns the authoritative records of one type that belong to name itself, not to a CNAME's target.
+func (u *rfc2136Backend) query(ctx context.Context, name string, kind uint16) ([]dns.RR, error) {
 	answer, err := u.exchange(ctx, new(dns.Msg).SetQuestion(name, kind), dns.RcodeNameError, dns.RcodeRefused)
 	if err != nil || !answer.Authoritative {
 		return nil, err
@@ -73,8 +74,8 @@ func (u *updater) query(ctx context.Context, name string, kind uint16) ([]dns.RR
 	return slices.DeleteFunc(answer.Answer, func(r dns.RR) bool { return r.Header().Rrtype != kind || !strings.EqualFold(r.Header().Name, name) }), nil
 }
 
-func (u *updater) findZone(ctx context.Context) (string, error) {
-	for _, zone := range zonesOf(u.name) {
+func (u *rfc2136Backend) findZone(ctx context.Context) (string, error) {
+	for _, zone := range candidateZones(u.name) {
 		if found, err := u.query(ctx, zone, dns.TypeSOA); err != nil || len(found) > 0 {
 			return zone, err
 		}
@@ -82,14 +83,14 @@ func (u *updater) findZone(ctx context.Context) (string, error) {
 	return "", fmt.Errorf("the name server %s has no zone that contains %s", u.Server, u.name)
 }
 
-func (u *updater) lookUp(ctx context.Context) (zone string, records []libdns.RR, err error) {
+func (u *rfc2136Backend) lookUp(ctx context.Context) (zone string, records []libdns.RR, err error) {
 	if zone = u.zone; zone == "" {
 		if zone, err = u.findZone(ctx); err != nil {
 			return "", nil, err
 		}
 	}
 	u.zone = zone
-	// A query would get a wildcard's records for a name that has none. An empty update does not, and it tries the key's rights.
+	// Test whether the name exists with an empty update, which also tests the key's rights. A query would return a wildcard's records instead.
 	probe := new(dns.Msg).SetUpdate(zone)
 	probe.NameUsed([]dns.RR{&dns.ANY{Hdr: dns.RR_Header{Name: u.name}}})
 	if answer, err := u.exchange(ctx, probe, dns.RcodeNameError); err != nil || answer.Rcode == dns.RcodeNameError {
@@ -108,32 +109,32 @@ func (u *updater) lookUp(ctx context.Context) (zone string, records []libdns.RR,
 	return zone, records, nil
 }
 
-func (u *updater) AppendRecords(ctx context.Context, zone string, records []libdns.Record) ([]libdns.Record, error) {
+func (u *rfc2136Backend) AppendRecords(ctx context.Context, zone string, records []libdns.Record) ([]libdns.Record, error) {
 	return records, u.update(ctx, zone, nil, records)
 }
 
-func (u *updater) DeleteRecords(ctx context.Context, zone string, records []libdns.Record) ([]libdns.Record, error) {
+func (u *rfc2136Backend) DeleteRecords(ctx context.Context, zone string, records []libdns.Record) ([]libdns.Record, error) {
 	return records, u.update(ctx, zone, records, nil)
 }
 
-// retime relies on an update being atomic.
-func (u *updater) retime(ctx context.Context, zone string, records []libdns.Record) error {
+// setTTL deletes and re-adds the records in one dynamic update, which is atomic.
+func (u *rfc2136Backend) setTTL(ctx context.Context, zone string, records []libdns.Record) error {
 	return u.update(ctx, zone, records, records)
 }
 
-func (u *updater) replaceAlias(ctx context.Context, zone string, alias, addresses []libdns.Record) error {
+func (u *rfc2136Backend) replaceAlias(ctx context.Context, zone string, alias, addresses []libdns.Record) error {
 	return u.update(ctx, zone, alias, addresses)
 }
 
-func (u *updater) update(ctx context.Context, zone string, remove, insert []libdns.Record) error {
+func (u *rfc2136Backend) update(ctx context.Context, zone string, remove, insert []libdns.Record) error {
 	m := new(dns.Msg).SetUpdate(zone)
-	m.Remove(u.convert(remove))
-	m.Insert(u.convert(insert))
+	m.Remove(u.toResourceRecords(remove))
+	m.Insert(u.toResourceRecords(insert))
 	_, err := u.exchange(ctx, m)
 	return err
 }
 
-func (u *updater) convert(records []libdns.Record) (all []dns.RR) {
+func (u *rfc2136Backend) toResourceRecords(records []libdns.Record) (all []dns.RR) {
 	for _, record := range records {
 		rr := record.RR()
 		head := dns.RR_Header{Name: u.name, Rrtype: dns.StringToType[rr.Type], Class: dns.ClassINET, Ttl: uint32(rr.TTL / time.Second)}

@@ -46,9 +46,7 @@ listen far
 	cmd := exec.CommandContext(b.Context(), "haproxy", "-db", "-f", "cfg")
 	cmd.Dir, cmd.Stderr = dir, os.Stderr
 	cmd.ExtraFiles = []*os.File{must(entrance.(*net.TCPListener).File()), must(middle.(*net.TCPListener).File())}
-	if err := cmd.Start(); err != nil {
-		b.Fatal(err)
-	}
+	testkit.Check(b, cmd.Start())
 	b.Cleanup(func() { cmd.Wait() })
 	return entrance.Addr().String()
 }
@@ -61,7 +59,7 @@ func echo(c net.Conn, buf []byte) {
 // BenchmarkBetweenNodes gives the same work to two proxies and to a pair of haproxy tunnels, in turns.
 func BenchmarkBetweenNodes(b *testing.B) {
 	near, far := newNode(b), newNode(b)
-	u := far.runs(func(c *net.TCPConn) { pump(c, c) })
+	u := far.runs(func(c *net.TCPConn) { copyFromSocket(c, c) })
 	setAll(to(u), near, far)
 	entrances := []string{near.front.Addr().String(), haproxyPair(b, u.Address)}
 	for _, load := range []struct {

@@ -10,69 +10,69 @@ import (
 )
 
 const (
-	minStagger = 200 * time.Millisecond // before another upstream is tried beside one that has not answered
-	maxStagger = time.Second
-	suspectFor = 10 * time.Second
+	minHedgeDelay        = 200 * time.Millisecond // how long an upstream may stay silent before the next one is tried in parallel
+	maxHedgeDelay        = time.Second
+	failurePenaltyPeriod = 10 * time.Second
 )
 
-// standing orders the upstreams of a route, the best first.
-type standing int
+// upstreamHealth ranks the upstreams of a route; lower is better.
+type upstreamHealth int
 
 const (
-	sound standing = iota
-	overdue
-	lastResort
-	unreachable
+	upstreamHealthy upstreamHealth = iota
+	upstreamSlow
+	upstreamLastResort
+	upstreamUnreachable
 )
 
-// candidate is an upstream that a client may try.
-type candidate struct {
+// candidateUpstream is an upstream to which a client connection may be forwarded, with its health.
+type candidateUpstream struct {
 	routing.Upstream
-	standing standing
+	health upstreamHealth
 }
 
-// choose returns the nearest of the best candidates. Equal ones take turns.
-func choose(all []candidate, turn uint32) candidate {
-	compare := func(a, b candidate) int {
-		return cmp.Or(cmp.Compare(a.standing, b.standing), cmp.Compare(a.Distance, b.Distance))
+// chooseUpstream returns the nearest of the healthiest candidates. turn selects among equal ones, for round-robin.
+func chooseUpstream(all []candidateUpstream, turn uint32) candidateUpstream {
+	compare := func(a, b candidateUpstream) int {
+		return cmp.Or(cmp.Compare(a.health, b.health), cmp.Compare(a.Distance, b.Distance))
 	}
 	best := slices.MinFunc(all, compare)
-	equal := slices.DeleteFunc(slices.Clone(all), func(c candidate) bool { return compare(c, best) != 0 })
+	equal := slices.DeleteFunc(slices.Clone(all), func(c candidateUpstream) bool { return compare(c, best) != 0 })
 	return equal[turn%uint32(len(equal))]
 }
 
-// reputation remembers how the last attempts at a node went.
-type reputation struct {
+// dialHistory remembers how the recent connection attempts to a node went.
+type dialHistory struct {
 	mu    sync.Mutex
-	took  time.Duration // the last attempt that was answered
-	mark  standing
+	took  time.Duration // duration of the last attempt that the node answered
+	mark  upstreamHealth
 	until time.Time
 }
 
-func (r *reputation) answered(took time.Duration) {
+func (r *dialHistory) recordAnswer(took time.Duration) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	r.took, r.mark = took, sound
+	r.took, r.mark = took, upstreamHealthy
 }
 
-func (r *reputation) suspect(as standing) {
+func (r *dialHistory) recordFailure(as upstreamHealth) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	r.mark, r.until = max(r.mark, as), time.Now().Add(suspectFor)
+	r.mark, r.until = max(r.mark, as), time.Now().Add(failurePenaltyPeriod)
 }
 
-func (r *reputation) standing() standing {
+func (r *dialHistory) health() upstreamHealth {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	if r.mark == sound || time.Now().After(r.until) {
-		return sound
+	if r.mark == upstreamHealthy || time.Now().After(r.until) {
+		return upstreamHealthy
 	}
 	return r.mark
 }
 
-// stagger returns the time after which an attempt is overdue.
-func (r *reputation) stagger() time.Duration {
+// hedgeDelay returns how long to wait for this node before another upstream is tried in parallel.
+func (r *dialHistory) hedgeDelay() time.Duration {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	return min(max(2*r.took, minStagger), maxStagger)
+	return min(max(2*r.took, minHedgeDelay), maxHedgeDelay)
 }

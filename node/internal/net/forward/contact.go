@@ -10,13 +10,13 @@ import (
 )
 
 const (
-	contactFor = time.Second // how long the result of a call counts; strangers can ask for the health path at any rate
-	// contactPatience is how long a check waits for news of nodes that seem lost. Balancers give up after a second or two.
-	contactPatience = 500 * time.Millisecond
+	reachabilityCacheTTL = time.Second // how long a probe's result is cached, because anybody can request the health path at any rate
+	// reachabilityWait is how long a health check waits for a node that seems unreachable. Load balancers give up after a second or two.
+	reachabilityWait = 500 * time.Millisecond
 )
 
-// contact is whether a node's proxy or agent answers. It is only tried while somebody asks.
-type contact struct {
+// reachability caches whether another node's proxy or agent answers. The node is probed only while health checks ask for the result.
+type reachability struct {
 	mu      sync.Mutex
 	lost    bool
 	checked time.Time
@@ -25,40 +25,41 @@ type contact struct {
 
 // Entrance implements routing.Dialer.
 func (f *Forwarder) Entrance(ctx context.Context, sites []routing.Site) routing.Entrance {
-	ctx, cancel := context.WithTimeout(ctx, contactPatience)
+	ctx, cancel := context.WithTimeout(ctx, reachabilityWait)
 	defer cancel()
 	t := f.table.Load()
 	return t.Entrance(sites, func(nodes []string) bool {
 		const poll = 20 * time.Millisecond
-		return wait.Retry(ctx, contactPatience, poll, func() bool { return f.reachesAny(t, nodes) })
+		return wait.Retry(ctx, reachabilityWait, poll, func() bool { return f.reachesAny(t, nodes) })
 	})
 }
 
-// reachesAny calls the others only if the first node is lost, and then all at once.
-func (f *Forwarder) reachesAny(t *table, nodes []string) (reached bool) {
+// reachesAny reports whether any of the nodes is reachable. It probes the other nodes, all at once, only if the first is unreachable.
+func (f *Forwarder) reachesAny(t *indexedTable, nodes []string) (reached bool) {
 	for i, node := range nodes {
-		if reached = f.peer(node).inContact(t.Peers[node].Unreachable) || reached; reached && i == 0 {
+		if reached = f.peer(node).isReachable(t.Peers[node].Unreachable) || reached; reached && i == 0 {
 			break
 		}
 	}
 	return reached
 }
 
-// inContact returns what is known, and has it renewed. The agent's finding stands in for a result that is out of date.
-func (p *peer) inContact(unreachable bool) bool {
+// isReachable returns the cached probe result, and refreshes it in the background. If the result is old, the agent's view (unreachable) also counts.
+func (p *peer) isReachable(unreachable bool) bool {
 	c := &p.contact
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	age := time.Since(c.checked)
-	if age > contactFor && !c.calling {
+	if age > reachabilityCacheTTL && !c.calling {
 		c.calling = true
-		p.f.background(p.call)
+		p.f.goBackground(p.probeReachability)
 	}
-	return !c.lost && (!unreachable || age < suspectFor)
+	return !c.lost && (!unreachable || age < failurePenaltyPeriod)
 }
 
-// call takes the ways of a client, but names no route: that would wake a service that sleeps. So the answer is a refusal.
-func (p *peer) call() {
+// probeReachability connects to the node as a client would, but names no route, so that it wakes no sleeping service. A refusal proves that the node
+// is reachable.
+func (p *peer) probeReachability() {
 	l, err := p.open(p.f.life, Request{Node: p.id})
 	if err == nil {
 		l.Reset()
@@ -66,5 +67,5 @@ func (p *peer) call() {
 	c := &p.contact
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	c.lost, c.checked, c.calling = !answered(err), time.Now(), false
+	c.lost, c.checked, c.calling = !nodeAnswered(err), time.Now(), false
 }

@@ -11,7 +11,7 @@ import (
 	"github.com/isonomia-mesh/isonomia/internal/net/routing"
 )
 
-// destination is what an address of a front stands for: a route, or a slot and a port. Behind a former port, it is a target.
+// destination is what a redirected client connection was aimed at: a route id, a container's slot and port, or the target of a shared port.
 type destination struct {
 	id     routing.RouteID
 	slot   routing.Slot
@@ -19,15 +19,15 @@ type destination struct {
 	target routing.Target
 }
 
-// front reads the addresses of one of the proxy's sockets.
-type front func(netip.Addr) (destination, bool)
+// addressDecoder decodes the destination from the local address at which a redirected connection arrives.
+type addressDecoder func(netip.Addr) (destination, bool)
 
-func mainFront(at netip.Addr) (d destination, ok bool) {
+func decodeRouteAddress(at netip.Addr) (d destination, ok bool) {
 	d.id, ok = routing.RouteAt(at)
 	return d, ok
 }
 
-func slotFront(index int) front {
+func slotAddressDecoder(index int) addressDecoder {
 	return func(at netip.Addr) (d destination, ok bool) {
 		d.slot, d.number, ok = routing.SlotAt(index, at)
 		return d, ok
@@ -36,7 +36,7 @@ func slotFront(index int) front {
 
 func (d destination) isShared() bool { return d.target != routing.Target{} }
 
-func (d destination) route(t *table) *route {
+func (d destination) route(t *indexedTable) *route {
 	if d.isShared() {
 		return t.byTarget[d.target]
 	}
@@ -46,18 +46,18 @@ func (d destination) route(t *table) *route {
 	return t.byID[d.id]
 }
 
-// ServeSlots is ServeFront for the front of slots with that index.
+// ServeSlots is like ServeFront, for the listener with the given index that receives connections to any port of a container (a routing.Slot).
 func (f *Forwarder) ServeSlots(ctx context.Context, l net.Listener, index int) {
-	f.serveFront(ctx, l, slotFront(index))
+	f.serveFront(ctx, l, slotAddressDecoder(index))
 }
 
-// ServeSlotDatagrams is the same for ServeDatagrams.
+// ServeSlotDatagrams is like ServeSlots, for UDP.
 func (f *Forwarder) ServeSlotDatagrams(ctx context.Context, socket *net.UDPConn, index int) {
-	f.serveDatagrams(ctx, socket, slotFront(index))
+	f.serveDatagrams(ctx, socket, slotAddressDecoder(index))
 }
 
-// enter connects to an undeclared port of a container on this node.
-func (f *Forwarder) enter(req Request) (net.Conn, error) {
+// dialContainerPort connects to an undeclared port of a container on this node.
+func (f *Forwarder) dialContainerPort(req Request) (net.Conn, error) {
 	r := f.table.Load().byTarget[req.Target]
 	if r == nil {
 		return nil, errors.New("the route to the service has just been removed")
@@ -67,7 +67,7 @@ func (f *Forwarder) enter(req Request) (net.Conn, error) {
 		return nil, errNotListening
 	}
 	if udp, ok := c.(*net.UDPConn); ok {
-		return frameSocket(udp), nil
+		return newDatagramStream(udp), nil
 	}
 	return c, err
 }

@@ -12,31 +12,31 @@ import (
 )
 
 const (
-	chunk     = 128 << 10 // the most that is read at once
-	overhead  = 4 << 10   // more than TLS adds to a chunk
-	maxUnsent = 2 * chunk // a reader that stalls would otherwise tie up megabytes in the kernel
+	chunkBytes       = 128 << 10      // the most bytes that are read at once
+	tlsOverheadBytes = 4 << 10        // more than TLS adds to one chunk of data
+	maxUnsentBytes   = 2 * chunkBytes // without this limit, a stalled reader would tie up megabytes of kernel memory
 )
 
-type buffer [chunk + overhead]byte
+type copyBuffer [chunkBytes + tlsOverheadBytes]byte
 
-var buffers = sync.Pool{New: func() any { return new(buffer) }}
+var copyBufferPool = sync.Pool{New: func() any { return new(copyBuffer) }}
 
-// reader reads a socket, and takes a buffer only when there is something to put into it.
-type reader struct {
+// lazyBufferReader reads from a socket, and takes a pooled buffer only when data is available.
+type lazyBufferReader struct {
 	socket syscall.RawConn
-	try    func(fd uintptr) bool // made once, since it would be allocated at each read
-	buf    *buffer
+	try    func(fd uintptr) bool // the read callback; created once, to avoid an allocation per read
+	buf    *copyBuffer
 	n      int
 	err    error
 }
 
-func newReader(c syscall.Conn) *reader {
-	r := &reader{}
+func newLazyBufferReader(c syscall.Conn) *lazyBufferReader {
+	r := &lazyBufferReader{}
 	r.socket, _ = c.SyscallConn() // fails only for a nil connection
 	r.try = func(fd uintptr) bool {
-		r.buf = buffers.Get().(*buffer)
+		r.buf = copyBufferPool.Get().(*copyBuffer)
 		for r.err = syscall.EINTR; r.err == syscall.EINTR; {
-			r.n, r.err = syscall.Read(int(fd), r.buf[:chunk])
+			r.n, r.err = syscall.Read(int(fd), r.buf[:chunkBytes])
 		}
 		if r.n <= 0 {
 			r.release()
@@ -46,8 +46,8 @@ func newReader(c syscall.Conn) *reader {
 	return r
 }
 
-// next waits for data, which are valid until next or release is called. A read of nothing is io.EOF.
-func (r *reader) next() ([]byte, error) {
+// next waits for data, and returns io.EOF at the end. The data is valid until the next call of next or release.
+func (r *lazyBufferReader) next() ([]byte, error) {
 	r.release()
 	switch err := r.socket.Read(r.try); {
 	case err != nil:
@@ -60,16 +60,16 @@ func (r *reader) next() ([]byte, error) {
 	return r.buf[:r.n], nil
 }
 
-func (r *reader) release() {
+func (r *lazyBufferReader) release() {
 	if r.buf != nil {
-		buffers.Put(r.buf)
+		copyBufferPool.Put(r.buf)
 		r.buf = nil
 	}
 }
 
-// pump is io.Copy that holds neither a buffer nor a pipe while it waits.
-func pump(to io.Writer, from syscall.Conn) (total int64, err error) {
-	r := newReader(from)
+// copyFromSocket is like io.Copy, but holds neither a buffer nor a pipe while it waits for data.
+func copyFromSocket(to io.Writer, from syscall.Conn) (total int64, err error) {
+	r := newLazyBufferReader(from)
 	defer r.release()
 	for {
 		data, err := r.next()
@@ -86,7 +86,7 @@ func pump(to io.Writer, from syscall.Conn) (total int64, err error) {
 	}
 }
 
-// Plain is a Stream whose connection carries the client's bytes as they are.
+// Plain is a Stream whose connection carries the client's bytes unchanged, without framing or encryption.
 type Plain struct{ Conn net.Conn }
 
 // Join implements Stream.

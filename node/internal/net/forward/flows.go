@@ -15,54 +15,54 @@ import (
 )
 
 const (
-	maxFlows       = 2048 // a further one ends the flow that has been idle longest
-	flowIdle       = 2 * time.Minute
-	flowQueue      = 256             // datagrams
-	maxQueued      = 16 << 20        // bytes in all queues; one flow may have as many as are still free
-	flowAckTimeout = 5 * time.Second // a new flow finds another way, and old datagrams are worth nothing
-	maxDatagram    = 1<<16 - 1
+	maxFlows         = 2048 // beyond this limit, the least recently used UDP flow is closed
+	flowIdleTimeout  = 2 * time.Minute
+	flowQueueLength  = 256             // datagrams queued per flow
+	maxQueuedBytes   = 16 << 20        // total for all flows; one flow may queue only as many bytes as are still free
+	flowAckTimeout   = 5 * time.Second // short, because a new flow can take another path, and old datagrams are worthless
+	maxDatagramBytes = 1<<16 - 1
 )
 
 type flowKey struct {
 	client netip.AddrPort
-	to     netip.Addr // where it has sent; invalid for IPv6
+	to     netip.Addr // the address to which the client sent; invalid for IPv6
 	route  destination
 }
 
-// flow is the datagrams between one socket of a client and one route.
-type flow struct {
+// udpFlow is the exchange of datagrams between one client socket and one route.
+type udpFlow struct {
 	key    flowKey
-	queue  chan []byte // frames
+	queue  chan []byte // datagrams from the client, each with its length prefix
 	queued atomic.Int64
 	end    context.CancelFunc
 	idle   *time.Timer
 	place  *list.Element
 }
 
-// flows serves the UDP socket of the front.
-type flows struct {
+// udpFlowTable tracks the flows of one listening UDP socket.
+type udpFlowTable struct {
 	f      *Forwarder
 	socket *net.UDPConn
 	queued atomic.Int64
 	work   sync.WaitGroup
 
-	mu     sync.Mutex // guards what follows, and sending to a queue
-	byKey  map[flowKey]*flow
-	recent list.List // of *flow, the last used first
+	mu     sync.Mutex // guards the fields below, and sends to a flow's queue
+	byKey  map[flowKey]*udpFlow
+	recent list.List // elements are *udpFlow, most recently used first
 }
 
-// ServeDatagrams serves datagrams whose destination names their route, until the socket is closed or ctx ends.
+// ServeDatagrams forwards UDP datagrams, whose destination address identifies their route, until the socket is closed or ctx ends.
 func (f *Forwarder) ServeDatagrams(ctx context.Context, socket *net.UDPConn) {
-	f.serveDatagrams(ctx, socket, mainFront)
+	f.serveDatagrams(ctx, socket, decodeRouteAddress)
 }
 
-// ServeSharedDatagrams is to ServeShared what ServeDatagrams is to ServeFront.
+// ServeSharedDatagrams is like ServeShared, for UDP: it forwards all datagrams to target.
 func (f *Forwarder) ServeSharedDatagrams(ctx context.Context, socket *net.UDPConn, target routing.Target) {
 	f.serveDatagrams(ctx, socket, func(netip.Addr) (destination, bool) { return destination{target: target}, true })
 }
 
-func (f *Forwarder) serveDatagrams(ctx context.Context, socket *net.UDPConn, read front) {
-	all := &flows{f: f, socket: socket, byKey: map[flowKey]*flow{}}
+func (f *Forwarder) serveDatagrams(ctx context.Context, socket *net.UDPConn, read addressDecoder) {
+	all := &udpFlowTable{f: f, socket: socket, byKey: map[flowKey]*udpFlow{}}
 	defer all.work.Wait()
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
@@ -71,7 +71,7 @@ func (f *Forwarder) serveDatagrams(ctx context.Context, socket *net.UDPConn, rea
 		f.cfg.Log.Warn("UDP datagrams cannot be forwarded to other nodes", "err", err)
 		return
 	}
-	for buf, control := make([]byte, maxDatagram), ipv4.NewControlMessage(ipv4.FlagDst); ; {
+	for buf, control := make([]byte, maxDatagramBytes), ipv4.NewControlMessage(ipv4.FlagDst); ; {
 		n, controlBytes, _, client, err := socket.ReadMsgUDPAddrPort(buf, control)
 		if err != nil && !isTemporary(err) {
 			return
@@ -81,60 +81,60 @@ func (f *Forwarder) serveDatagrams(ctx context.Context, socket *net.UDPConn, rea
 			continue
 		}
 		to, _ := netip.AddrFromSlice(header.Dst)
-		if id, ok := read(to); !ok || !all.take(ctx, flowKey{client, to, id}, frame(buf[:n])) {
+		if id, ok := read(to); !ok || !all.enqueue(ctx, flowKey{client, to, id}, addLengthPrefix(buf[:n])) {
 			f.counts.dropped.Add(1)
 		}
 	}
 }
 
-// take reports whether there is room for a frame. It never waits.
-func (all *flows) take(ctx context.Context, key flowKey, frame []byte) bool {
+// enqueue queues a datagram for its flow, and opens the flow if needed. It never blocks, and returns false if the queue is full.
+func (all *udpFlowTable) enqueue(ctx context.Context, key flowKey, frame []byte) bool {
 	all.mu.Lock()
 	defer all.mu.Unlock()
 	fl := all.byKey[key]
 	if fl == nil {
-		fl = all.open(ctx, key)
+		fl = all.openFlow(ctx, key)
 	}
-	all.touch(fl)
-	if len(fl.queue) == flowQueue || fl.queued.Load() >= maxQueued-all.queued.Load() {
+	all.markUsed(fl)
+	if len(fl.queue) == flowQueueLength || fl.queued.Load() >= maxQueuedBytes-all.queued.Load() {
 		return false
 	}
-	all.charge(fl, len(frame))
+	all.addQueuedBytes(fl, len(frame))
 	fl.queue <- frame
 	return true
 }
 
-func (all *flows) charge(fl *flow, bytes int) {
+func (all *udpFlowTable) addQueuedBytes(fl *udpFlow, bytes int) {
 	fl.queued.Add(int64(bytes))
 	all.queued.Add(int64(bytes))
 }
 
-// touch is called with mu held.
-func (all *flows) touch(fl *flow) {
-	fl.idle.Reset(flowIdle)
+// markUsed restarts the flow's idle timer. The caller must hold all.mu.
+func (all *udpFlowTable) markUsed(fl *udpFlow) {
+	fl.idle.Reset(flowIdleTimeout)
 	all.recent.MoveToFront(fl.place)
 }
 
-// forget ends a flow, so that the next datagram begins another. It is called with mu held.
-func (all *flows) forget(fl *flow) {
+// closeFlow ends a flow, so that the client's next datagram starts a new one. The caller must hold all.mu.
+func (all *udpFlowTable) closeFlow(fl *udpFlow) {
 	if fl.end(); all.byKey[fl.key] == fl {
 		delete(all.byKey, fl.key)
 		all.recent.Remove(fl.place)
 	}
 }
 
-// open is called with mu held.
-func (all *flows) open(ctx context.Context, key flowKey) *flow {
-	if len(all.byKey) >= min(maxFlows, all.f.cfg.MaxConnections/4+1) { // well below a service's share of the slots
-		all.forget(all.recent.Back().Value.(*flow))
+// openFlow starts forwarding a new flow. The caller must hold all.mu.
+func (all *udpFlowTable) openFlow(ctx context.Context, key flowKey) *udpFlow {
+	if len(all.byKey) >= min(maxFlows, all.f.cfg.MaxConnections/4+1) { // keeps the flows well below one service's share of the connection limit
+		all.closeFlow(all.recent.Back().Value.(*udpFlow))
 	}
 	ctx, end := context.WithCancel(ctx)
-	fl := &flow{key: key, queue: make(chan []byte, flowQueue), end: end, idle: time.AfterFunc(flowIdle, end)}
+	fl := &udpFlow{key: key, queue: make(chan []byte, flowQueueLength), end: end, idle: time.AfterFunc(flowIdleTimeout, end)}
 	all.byKey[key], fl.place = fl, all.recent.PushFront(fl)
 	all.work.Go(func() {
-		client := all.frameFlow(ctx, fl)
+		client := all.flowAsConn(ctx, fl)
 		var open sync.WaitGroup
-		all.f.serveRoute(ctx, key.route, search{datagrams: true, shared: key.route.isShared()}, client, &open)
+		all.f.serveRoute(ctx, key.route, upstreamSearch{datagrams: true, shared: key.route.isShared()}, client, &open)
 		open.Wait()
 		client.close()
 		fl.idle.Stop()
@@ -143,25 +143,25 @@ func (all *flows) open(ctx context.Context, key flowKey) *flow {
 	return fl
 }
 
-// frameFlow returns a flow as a client. Replies come from the address to which it has sent.
-func (all *flows) frameFlow(ctx context.Context, fl *flow) *framed {
+// flowAsConn wraps a flow as a client connection. Replies are sent from the address to which the client sent.
+func (all *udpFlowTable) flowAsConn(ctx context.Context, fl *udpFlow) *datagramStream {
 	source := (&ipv4.ControlMessage{Src: fl.key.to.AsSlice()}).Marshal()
-	locked := func(change func(*flow)) {
+	locked := func(change func(*udpFlow)) {
 		all.mu.Lock()
 		defer all.mu.Unlock()
 		change(fl)
 	}
-	return &framed{
+	return &datagramStream{
 		Conn:  all.socket,
-		close: func() { locked(all.forget) },
+		close: func() { locked(all.closeFlow) },
 		send: func(datagram []byte) {
-			locked(all.touch)
+			locked(all.markUsed)
 			_, _, _ = all.socket.WriteMsgUDPAddrPort(datagram, source, fl.key.client)
 		},
 		receive: func() ([]byte, error) {
 			select {
 			case next := <-fl.queue:
-				all.charge(fl, -len(next))
+				all.addQueuedBytes(fl, -len(next))
 				return next, nil
 			case <-ctx.Done():
 				return nil, net.ErrClosed

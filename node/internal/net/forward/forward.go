@@ -1,5 +1,5 @@
-// Package forward passes TCP connections and UDP flows to the instances of services, on this node and on others. It follows a
-// routing.Table, and needs neither an agent nor a quorum. See DESIGN.md.
+// Package forward forwards TCP connections and UDP flows to the instances of services, on this node and on others. It follows a routing.Table, and
+// needs neither an agent nor a quorum. See DESIGN.md.
 package forward
 
 import (
@@ -17,61 +17,61 @@ import (
 	"github.com/isonomia-mesh/isonomia/internal/wait"
 )
 
-// Config is what a Forwarder needs.
+// Config holds the settings and dependencies of a Forwarder.
 type Config struct {
-	Credentials []byte // see Credentials; without them there are no links
-	Dir         string // of the proxy, where the keeper hands out connections to containers
-	// Mesh reaches another node through the mesh. The agent's Forwarder has it, and then uses no other way.
+	Credentials []byte // from the function Credentials; if nil, the Forwarder opens no links (TLS connections) to other nodes
+	Dir         string // the proxy's directory, with the socket at which the keeper hands out connections to containers
+	// Mesh connects to another node over the cluster's QUIC mesh. It is set only in the agent's Forwarder, which then uses no other path.
 	Mesh func(context.Context, Request) (Stream, error)
-	// MaxConnections bounds the connections and flows at one time; 0 = as many as a proxy may have.
+	// MaxConnections limits the concurrent TCP connections and UDP flows. 0 means as many as the machine can afford.
 	MaxConnections int
-	// AtLimit is called for each client that is refused because of that bound. Optional.
+	// AtLimit, if set, is called for each client that is refused because of MaxConnections.
 	AtLimit func(routing.Target)
 	Log     *slog.Logger
 }
 
-// Stream is a connection to an instance that has no client yet. Exactly one of its methods must be called.
+// Stream is an open connection to an instance that is not yet attached to a client. Exactly one of its methods must be called.
 type Stream interface {
-	// Join forwards until both directions have ended, and closes the client. The end of ctx resets both sides.
+	// Join forwards data until both directions have ended, and closes client. When ctx ends, both sides are reset.
 	Join(ctx context.Context, client net.Conn)
 	Reset()
 }
 
-// Forwarder serves the routes of one node.
+// Forwarder forwards the client connections of one node according to its routing table.
 type Forwarder struct {
 	cfg      Config
-	identity *identity
-	table    atomic.Pointer[table]
-	slots    slots
-	counts   counts
-	parking  func() *parking // opened at the first connection
+	identity *tlsIdentity
+	table    atomic.Pointer[indexedTable]
+	slots    connLimiter
+	counts   trafficCounters
+	parking  func() *idlePoller // created at the first connection
 
-	life context.Context // of work that outlasts its caller: attempts, probes and spares
+	life context.Context // context of background work that outlasts its caller: dials, probes and spare connections
 	end  context.CancelFunc
 	work sync.WaitGroup
 
-	mu      sync.Mutex // guards what follows, and the start of work
+	mu      sync.Mutex // guards the fields below, and calls of work.Go
 	peers   map[string]*peer
 	syncers map[syncerKey]*syncerClient
-	watches map[*watch]struct{}
+	watches map[*watchedConn]struct{}
 }
 
 var _ routing.Dialer = (*Forwarder)(nil)
 
-// table is a routing.Table with its indexes. It never changes.
-type table struct {
+// indexedTable is a routing.Table with lookup maps. It is immutable.
+type indexedTable struct {
 	routing.Table
 	byID     map[routing.RouteID]*route
 	bySlot   map[routing.Slot]*route
 	byTarget map[routing.Target]*route
-	sources  map[string]bool // the hosts of peers
+	sources  map[string]bool // the hosts (IP addresses) of the other nodes
 	nodesAt  map[netip.Addr][]string
 	replaced chan struct{}
 }
 
 type route struct {
 	routing.Route
-	turn *atomic.Uint32 // counts connections, which go to equal upstreams in turn
+	turn *atomic.Uint32 // connection counter, for round-robin among equal upstreams
 }
 
 // New returns a Forwarder without routes.
@@ -80,9 +80,9 @@ func New(cfg Config) (*Forwarder, error) {
 		cfg.Log = slog.New(slog.DiscardHandler)
 	}
 	if cfg.MaxConnections == 0 {
-		cfg.MaxConnections = affordable()
+		cfg.MaxConnections = defaultMaxConnections()
 	}
-	f := &Forwarder{cfg: cfg, peers: map[string]*peer{}, syncers: map[syncerKey]*syncerClient{}, watches: map[*watch]struct{}{}, slots: slots{free: cfg.MaxConnections, taken: map[[2]string]int{}}}
+	f := &Forwarder{cfg: cfg, peers: map[string]*peer{}, syncers: map[syncerKey]*syncerClient{}, watches: map[*watchedConn]struct{}{}, slots: connLimiter{free: cfg.MaxConnections, taken: map[[2]string]int{}}}
 	if cfg.Credentials != nil {
 		var err error
 		if f.identity, err = parseCredentials(cfg.Credentials); err != nil {
@@ -90,12 +90,12 @@ func New(cfg Config) (*Forwarder, error) {
 		}
 	}
 	f.life, f.end = context.WithCancel(context.Background())
-	f.parking = sync.OnceValue(f.openParking)
-	f.table.Store(&table{replaced: make(chan struct{})})
+	f.parking = sync.OnceValue(f.newIdlePoller)
+	f.table.Store(&indexedTable{replaced: make(chan struct{})})
 	return f, nil
 }
 
-// Close ends the work in the background. Open connections end with the contexts under which they are served.
+// Close stops the background work. Open connections end only when the contexts passed to the Serve methods end.
 func (f *Forwarder) Close() {
 	f.mu.Lock()
 	f.end()
@@ -103,8 +103,8 @@ func (f *Forwarder) Close() {
 	f.work.Wait()
 }
 
-// background runs work in a goroutine. After Close nobody waits for it, but it finds f.life ended.
-func (f *Forwarder) background(work func()) {
+// goBackground runs work in a goroutine that Close waits for. After Close, work still runs, but finds f.life cancelled.
+func (f *Forwarder) goBackground(work func()) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	if f.life.Err() != nil {
@@ -118,16 +118,16 @@ func (f *Forwarder) background(work func()) {
 func (f *Forwarder) SetTable(next routing.Table) {
 	f.mu.Lock()
 	old := f.table.Load()
-	t := index(next, old)
+	t := newIndexedTable(next, old)
 	f.table.Store(t)
 	close(old.replaced)
 	for id := range f.peers {
-		if !t.member(id) || !slices.Equal(t.addresses(id), old.addresses(id)) {
-			delete(f.peers, id) // what is known of it is out of date
+		if !t.isMember(id) || !slices.Equal(t.linkAddresses(id), old.linkAddresses(id)) {
+			delete(f.peers, id) // the cached health and connections of this node are out of date
 		}
 	}
 	maps.DeleteFunc(f.syncers, func(k syncerKey, _ *syncerClient) bool { return t.Mirrors[k.system] != k.node })
-	var ended []*watch
+	var ended []*watchedConn
 	for w := range f.watches {
 		if w.forbidden(t) {
 			ended = append(ended, w)
@@ -139,8 +139,8 @@ func (f *Forwarder) SetTable(next routing.Table) {
 	}
 }
 
-func index(of routing.Table, old *table) *table {
-	t := &table{Table: of, byID: map[routing.RouteID]*route{}, bySlot: map[routing.Slot]*route{}, byTarget: map[routing.Target]*route{}, sources: map[string]bool{}, nodesAt: nodesByAddress(of), replaced: make(chan struct{})}
+func newIndexedTable(of routing.Table, old *indexedTable) *indexedTable {
+	t := &indexedTable{Table: of, byID: map[routing.RouteID]*route{}, bySlot: map[routing.Slot]*route{}, byTarget: map[routing.Target]*route{}, sources: map[string]bool{}, nodesAt: nodesByAddress(of), replaced: make(chan struct{})}
 	for _, given := range of.Routes {
 		r := &route{given, new(atomic.Uint32)}
 		if before := old.byTarget[r.Target]; before != nil {
@@ -161,21 +161,21 @@ func hostOf(address string) string {
 	return host
 }
 
-func (t *table) member(node string) bool {
+func (t *indexedTable) isMember(node string) bool {
 	_, peer := t.Peers[node]
 	return peer || node == t.Node
 }
 
-// addresses returns where a node accepts links. Links to this node itself go to its agent.
-func (t *table) addresses(node string) []string {
+// linkAddresses returns the addresses at which a node accepts links (TLS connections). A link to this node itself goes to its agent.
+func (t *indexedTable) linkAddresses(node string) []string {
 	if node == t.Node && t.Agent != "" {
 		return []string{t.Agent}
 	}
 	return t.Peers[node].Addresses
 }
 
-// upstream returns the upstream of a target on one node.
-func (t *table) upstream(target routing.Target, node string) (routing.Upstream, bool) {
+// upstreamOnNode returns the target's upstream on the given node, if there is one.
+func (t *indexedTable) upstreamOnNode(target routing.Target, node string) (routing.Upstream, bool) {
 	if r := t.byTarget[target]; r != nil {
 		for _, u := range r.Upstreams {
 			if u.Node == node {
@@ -186,25 +186,26 @@ func (t *table) upstream(target routing.Target, node string) (routing.Upstream, 
 	return routing.Upstream{}, false
 }
 
-// cutOff reports whether open connections to a target on a node must be reset.
-func (t *table) cutOff(target routing.Target, node string) bool {
+// mustResetConns reports whether open connections to a target on a node must be reset, because the node is fenced or no longer a member.
+func (t *indexedTable) mustResetConns(target routing.Target, node string) bool {
 	r := t.byTarget[target]
-	return !t.member(node) || r != nil && slices.Contains(r.Fenced, node)
+	return !t.isMember(node) || r != nil && slices.Contains(r.Fenced, node)
 }
 
-// failedOver reports whether a target has left a dead node, and serves on another. A client that only waits for data, as the
-// worker of a queue does, would not notice: its keep-alive probes end on its own node.
-func (t *table) failedOver(target routing.Target, node string) bool {
+// hasFailedOver reports whether a target has left a dead node and now runs on another. Its old connections must then be reset: a client that only
+// waits for data, like a queue worker, would not notice, because its TCP keep-alives are answered on its own node.
+func (t *indexedTable) hasFailedOver(target routing.Target, node string) bool {
 	r, peer := t.byTarget[target], t.Peers[node]
 	if r == nil || !peer.Down || !peer.Unreachable {
 		return false
 	}
-	_, stays := t.upstream(target, node)
+	_, stays := t.upstreamOnNode(target, node)
 	return !stays && slices.ContainsFunc(r.Upstreams, func(u routing.Upstream) bool { return !u.LastResort })
 }
 
-// dead reports whether requests at a node wait in vain. Without a quorum no node is down; then it takes another that may serve.
-func (t *table) dead(target routing.Target, node string) bool {
+// isPresumedDead reports whether to stop waiting for responses from a node. Without a quorum no node is marked down, so an unreachable node also
+// counts if the route has a reachable upstream.
+func (t *indexedTable) isPresumedDead(target routing.Target, node string) bool {
 	r, peer := t.byTarget[target], t.Peers[node]
 	reachable := func(u routing.Upstream) bool { return !t.Peers[u.Node].Unreachable }
 	return peer.Unreachable && (peer.Down || r != nil && slices.ContainsFunc(r.Upstreams, reachable))
@@ -219,8 +220,8 @@ func (f *Forwarder) Route(target routing.Target) (routing.Route, bool, <-chan st
 	return routing.Route{}, false, t.replaced
 }
 
-// awaitTable waits for a table that satisfies ready, since whoever asks may have a newer one. It returns nil if none comes.
-func (f *Forwarder) awaitTable(ctx context.Context, patience time.Duration, ready func(*table) bool) *table {
+// awaitTable waits for a routing table that satisfies ready, because the requesting node may have a newer table. It returns nil after the timeout.
+func (f *Forwarder) awaitTable(ctx context.Context, patience time.Duration, ready func(*indexedTable) bool) *indexedTable {
 	for end := time.Now().Add(patience); ; {
 		t := f.table.Load()
 		if ready(t) {
@@ -233,15 +234,15 @@ func (f *Forwarder) awaitTable(ctx context.Context, patience time.Duration, read
 	}
 }
 
-// watch is an open connection that a later table may forbid.
-type watch struct {
-	forbidden func(*table) bool
+// watchedConn is an open connection that must be reset if a later routing table forbids it.
+type watchedConn struct {
+	forbidden func(*indexedTable) bool
 	reset     func()
 }
 
-// watch calls reset for each table that forbids a connection, beginning with the present one, until stop is called.
-func (f *Forwarder) watch(forbidden func(*table) bool, reset func()) (stop func()) {
-	w := &watch{forbidden, reset}
+// resetWhenForbidden calls reset for each routing table that forbids a connection, starting with the current table, until stop is called.
+func (f *Forwarder) resetWhenForbidden(forbidden func(*indexedTable) bool, reset func()) (stop func()) {
+	w := &watchedConn{forbidden, reset}
 	f.mu.Lock()
 	f.watches[w] = struct{}{}
 	f.mu.Unlock()

@@ -139,7 +139,7 @@ func TestDatagrams(t *testing.T) {
 		instance := must(net.ListenPacket("udp", "127.0.0.2:0"))
 		defer instance.Close()
 		go func() {
-			buf := make([]byte, maxDatagram)
+			buf := make([]byte, maxDatagramBytes)
 			for n, from, err := instance.ReadFrom(buf); err == nil; n, from, err = instance.ReadFrom(buf) {
 				instance.WriteTo(buf[:n], from)
 			}
@@ -154,7 +154,7 @@ func TestDatagrams(t *testing.T) {
 				c.Write(datagram)
 			}
 			for _, want := range sent {
-				buf := make([]byte, maxDatagram)
+				buf := make([]byte, maxDatagramBytes)
 				if n, err := c.Read(buf); !bytes.Equal(buf[:n], want) || err != nil {
 					t.Fatalf("%d of %d bytes, %v", n, len(want), err)
 				}
@@ -167,18 +167,18 @@ func TestDatagrams(t *testing.T) {
 
 func TestChoose(t *testing.T) {
 	t.Parallel()
-	at := func(node string, distance int, s standing) candidate {
-		return candidate{routing.Upstream{Node: node, Distance: distance}, s}
+	at := func(node string, distance int, s upstreamHealth) candidateUpstream {
+		return candidateUpstream{routing.Upstream{Node: node, Distance: distance}, s}
 	}
-	for want, all := range map[string][]candidate{
-		"abab": {at("a", 1, sound), at("b", 1, sound), at("c", 2, sound)},
-		"cccc": {at("a", 0, lastResort), at("b", 1, overdue), at("c", 2, sound)},
-		"bbbb": {at("a", 0, lastResort), at("b", 1, overdue)},
-		"aaaa": {at("b", 1, unreachable), at("a", 2, lastResort)},
+	for want, all := range map[string][]candidateUpstream{
+		"abab": {at("a", 1, upstreamHealthy), at("b", 1, upstreamHealthy), at("c", 2, upstreamHealthy)},
+		"cccc": {at("a", 0, upstreamLastResort), at("b", 1, upstreamSlow), at("c", 2, upstreamHealthy)},
+		"bbbb": {at("a", 0, upstreamLastResort), at("b", 1, upstreamSlow)},
+		"aaaa": {at("b", 1, upstreamUnreachable), at("a", 2, upstreamLastResort)},
 	} {
 		got := ""
 		for turn := range uint32(4) {
-			got += choose(all, turn).Node
+			got += chooseUpstream(all, turn).Node
 		}
 		if got != want {
 			t.Errorf("%v: %s, want %s", all, got, want)
@@ -226,7 +226,7 @@ func TestSilentNodeIsAvoided(t *testing.T) {
 	far.Distance = 2
 	setAll(to(silent.runs(greets("silent")), far), a, b, silent)
 	a.reaches("b")
-	if a.peer(silent.id).reputation.standing() == sound {
+	if a.peer(silent.id).history.health() == upstreamHealthy {
 		t.Error("the next client would wait for the silent node again")
 	}
 }
@@ -244,7 +244,7 @@ func TestRequestDoesNotWaitForAnUpstreamThatHasLeft(t *testing.T) {
 	}()
 	defer must(door.Accept()).Close()
 	a.set(to(), silent)
-	if err := <-dialled; !errors.Is(err, errLeftRoute) {
+	if err := <-dialled; !errors.Is(err, errUpstreamRemoved) {
 		t.Error(err)
 	}
 }
@@ -342,8 +342,8 @@ func TestOnlyMembersGetThrough(t *testing.T) {
 	_, key, _ := ed25519.GenerateKey(nil)
 	member := &x509.Certificate{SubjectKeyId: a.identity.certificate.Leaf.AuthorityKeyId}
 	own.Certificate = [][]byte{must(x509.CreateCertificate(rand.Reader, own.Leaf, member, own.Leaf.PublicKey, key))}
-	forger := &peer{f: stranger.Forwarder, addresses: []string{b.address}, tls: (&identity{own}).config(func(string) bool { return true })}
-	if forger.tryAddress(t.Context(), 0) {
+	forger := &peer{f: stranger.Forwarder, addresses: []string{b.address}, tls: (&tlsIdentity{own}).tlsConfig(func(string) bool { return true })}
+	if forger.probeAddress(t.Context(), 0) {
 		t.Error("a certificate that only names a member's key was accepted")
 	}
 
@@ -352,7 +352,7 @@ func TestOnlyMembersGetThrough(t *testing.T) {
 	if !l.tls.ConnectionState().DidResume {
 		t.Error("the session was not resumed")
 	}
-	if b.set(r); a.peer(b.id).tryAddress(t.Context(), 0) {
+	if b.set(r); a.peer(b.id).probeAddress(t.Context(), 0) {
 		t.Error("a removed node has resumed its session")
 	}
 }
@@ -380,7 +380,7 @@ func TestSilentConnectionsDoNotKeepMembersOut(t *testing.T) {
 	const excess = 10
 	for _, from := range []string{"127.0.0.1", "127.0.0.3"} { // a member's machine, and another
 		dialer := net.Dialer{LocalAddr: &net.TCPAddr{IP: net.ParseIP(from)}}
-		for range maxWaiting + excess {
+		for range maxPendingLinks + excess {
 			if c, err := dialer.Dial("tcp", b.address); err == nil {
 				defer c.Close()
 			}
@@ -429,7 +429,7 @@ func TestOneServiceCannotTakeAllSlots(t *testing.T) {
 	must(ReadLine(a.dial()))
 	must(ReadLine(a.dial()))
 	a.reaches("reset")
-	if _, ok := a.slots.take(web.System, "other"); !ok || a.Stats().OverLimit != 1 {
+	if _, ok := a.slots.tryAcquire(web.System, "other"); !ok || a.Stats().OverLimit != 1 {
 		t.Errorf("another service gets a slot: %v; %+v", ok, a.Stats())
 	}
 }
@@ -451,7 +451,7 @@ func FuzzFrames(f *testing.F) {
 	f.Add([]byte("\x00\x03one\x00\x00\x00\x09cut"), uint8(1))
 	f.Fuzz(func(t *testing.T, stream []byte, piece uint8) {
 		var again []byte
-		w := &framed{send: func(datagram []byte) { again = append(again, frame(datagram)...) }}
+		w := &datagramStream{send: func(datagram []byte) { again = append(again, addLengthPrefix(datagram)...) }}
 		for rest := stream; len(rest) > 0; {
 			rest = rest[must(w.Write(rest[:min(len(rest), int(piece)+1)])):]
 		}

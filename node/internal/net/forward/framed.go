@@ -8,39 +8,39 @@ import (
 	"syscall"
 )
 
-const lengthBytes = 2
+const lengthPrefixBytes = 2
 
-// framed shows datagrams as a stream in which each follows its length. So a flow takes the same ways as a connection.
-type framed struct {
-	net.Conn                        // for addresses and deadlines
-	receive  func() ([]byte, error) // waits for a datagram, and returns its frame
-	send     func(datagram []byte)  // may lose it
+// datagramStream presents UDP datagrams as a byte stream of length-prefixed frames, so that a UDP flow can be forwarded like a TCP connection.
+type datagramStream struct {
+	net.Conn                        // used only for addresses and deadlines
+	receive  func() ([]byte, error) // waits for a datagram, and returns it with its length prefix
+	send     func(datagram []byte)  // may drop the datagram, as UDP does
 	close    func()
 
 	unread, unsent []byte
 }
 
-func frame(datagram []byte) []byte {
-	return append(binary.BigEndian.AppendUint16(make([]byte, 0, lengthBytes+len(datagram)), uint16(len(datagram))), datagram...)
+func addLengthPrefix(datagram []byte) []byte {
+	return append(binary.BigEndian.AppendUint16(make([]byte, 0, lengthPrefixBytes+len(datagram)), uint16(len(datagram))), datagram...)
 }
 
-// frameSocket frames a socket that is connected to an instance.
-func frameSocket(c *net.UDPConn) *framed {
-	r := newReader(c)
-	return &framed{Conn: c, send: func(b []byte) { _, _ = c.Write(b) }, close: func() { _ = c.Close() }, receive: func() ([]byte, error) {
+// newDatagramStream wraps a UDP socket that is connected to an instance.
+func newDatagramStream(c *net.UDPConn) *datagramStream {
+	r := newLazyBufferReader(c)
+	return &datagramStream{Conn: c, send: func(b []byte) { _, _ = c.Write(b) }, close: func() { _ = c.Close() }, receive: func() ([]byte, error) {
 		defer r.release()
 		for {
 			switch datagram, err := r.next(); {
-			case err == nil, err == io.EOF: // an empty datagram
-				return frame(datagram), nil
-			case !errors.Is(err, syscall.ECONNREFUSED): // that only says that an earlier datagram was lost
+			case err == nil, err == io.EOF: // io.EOF stands for an empty datagram
+				return addLengthPrefix(datagram), nil
+			case !errors.Is(err, syscall.ECONNREFUSED): // ECONNREFUSED only means that an earlier datagram was not delivered
 				return nil, err
 			}
 		}
 	}}
 }
 
-func (f *framed) Read(b []byte) (n int, err error) {
+func (f *datagramStream) Read(b []byte) (n int, err error) {
 	if len(f.unread) == 0 {
 		f.unread, err = f.receive()
 	}
@@ -49,8 +49,8 @@ func (f *framed) Read(b []byte) (n int, err error) {
 	return n, err
 }
 
-// WriteTo spares io.Copy its buffer.
-func (f *framed) WriteTo(w io.Writer) (total int64, err error) {
+// WriteTo implements io.WriterTo, so that io.Copy allocates no buffer.
+func (f *datagramStream) WriteTo(w io.Writer) (total int64, err error) {
 	for {
 		next, err := f.receive()
 		if err != nil {
@@ -63,24 +63,24 @@ func (f *framed) WriteTo(w io.Writer) (total int64, err error) {
 	}
 }
 
-func (f *framed) Write(b []byte) (int, error) {
+func (f *datagramStream) Write(b []byte) (int, error) {
 	rest := b
 	if len(f.unsent) > 0 {
 		rest = append(f.unsent, b...)
 	}
-	for len(rest) >= lengthBytes {
-		end := lengthBytes + int(binary.BigEndian.Uint16(rest))
+	for len(rest) >= lengthPrefixBytes {
+		end := lengthPrefixBytes + int(binary.BigEndian.Uint16(rest))
 		if len(rest) < end {
 			break
 		}
-		f.send(rest[lengthBytes:end])
+		f.send(rest[lengthPrefixBytes:end])
 		rest = rest[end:]
 	}
 	f.unsent = append([]byte(nil), rest...)
 	return len(b), nil
 }
 
-func (f *framed) Close() error { f.close(); return nil }
+func (f *datagramStream) Close() error { f.close(); return nil }
 
-// CloseWrite ends both directions: an instance would never end its own.
-func (f *framed) CloseWrite() error { return f.Close() }
+// CloseWrite closes both directions, because UDP has no end of stream and the instance would never close its side.
+func (f *datagramStream) CloseWrite() error { return f.Close() }

@@ -16,45 +16,47 @@ import (
 )
 
 const (
-	routeLag    = 2 * time.Second        // the kernel may learn of a route before the proxy does
-	addressLag  = 100 * time.Millisecond // the keeper may learn later than the proxy that a shared port is not passed on
-	acceptPause = 100 * time.Millisecond
+	unknownRouteWait    = 2 * time.Second        // the kernel may redirect a connection before the proxy knows its route
+	sharedPortLoopDelay = 100 * time.Millisecond // the keeper may learn later than the proxy that a shared port is no longer forwarded
+	acceptRetryPause    = 100 * time.Millisecond
 )
 
-// ServeFront serves connections whose local address names their route. It returns when l is closed and they have ended.
-// The end of ctx closes l and resets them.
-func (f *Forwarder) ServeFront(ctx context.Context, l net.Listener) { f.serveFront(ctx, l, mainFront) }
+// ServeFront forwards the connections that the kernel redirects to the proxy; their local address identifies the route. It returns when l is closed
+// and all connections have ended. When ctx ends, it closes l and resets them.
+func (f *Forwarder) ServeFront(ctx context.Context, l net.Listener) {
+	f.serveFront(ctx, l, decodeRouteAddress)
+}
 
-func (f *Forwarder) serveFront(ctx context.Context, l net.Listener, read front) {
+func (f *Forwarder) serveFront(ctx context.Context, l net.Listener, read addressDecoder) {
 	var conns sync.WaitGroup
 	defer conns.Wait()
-	accept(ctx, l, func(c net.Conn) {
+	acceptLoop(ctx, l, func(c net.Conn) {
 		to, ok := read(c.LocalAddr().(*net.TCPAddr).AddrPort().Addr())
 		if !ok {
 			splice.Reset(c)
 			return
 		}
 		source := c.RemoteAddr().(*net.TCPAddr).AddrPort().Addr().Unmap()
-		s := search{ownClient: true, impatient: source == routing.FirstSource, confirm: source == routing.FirstSource || source == routing.RepeatSource}
+		s := upstreamSearch{ownClient: true, failIfNotListening: source == routing.FirstSource, confirm: source == routing.FirstSource || source == routing.RepeatSource}
 		conns.Go(func() { f.serveRoute(ctx, to, s, c, &conns) })
 	})
 }
 
-// Serve leads a client to an upstream of a route, and returns when its connection has ended. The end of ctx resets it.
+// Serve forwards one client connection to an upstream of a route, and returns when the connection has ended. When ctx ends, the connection is reset.
 func (f *Forwarder) Serve(ctx context.Context, id routing.RouteID, client net.Conn) {
 	var open sync.WaitGroup
 	defer open.Wait()
-	f.serveRoute(ctx, destination{id: id}, search{}, client, &open)
+	f.serveRoute(ctx, destination{id: id}, upstreamSearch{}, client, &open)
 }
 
-func (f *Forwarder) serveRoute(ctx context.Context, to destination, s search, client net.Conn, open *sync.WaitGroup) {
+func (f *Forwarder) serveRoute(ctx context.Context, to destination, s upstreamSearch, client net.Conn, open *sync.WaitGroup) {
 	if r := f.awaitRoute(ctx, client, to.route); r != nil {
 		s.target, s.number = r.Target, to.number
-		f.serve(ctx, s, client, open)
+		f.forwardClient(ctx, s, client, open)
 	}
 }
 
-// SharedTargets returns the shared ports of all systems, if the proxy serves them.
+// SharedTargets returns the shared ports (open on every node) of all systems, or nil if the State version is too old for the proxy to serve them.
 func SharedTargets(s *state.State) (targets []routing.Target) {
 	if s.Version < state.NetworkVersion {
 		return nil
@@ -67,46 +69,48 @@ func SharedTargets(s *state.State) (targets []routing.Target) {
 	return slices.Compact(targets)
 }
 
-// ServeShared is like ServeFront, for a listener behind this node's address of a shared or former port.
+// ServeShared is like ServeFront, but forwards every connection to target. It serves a shared port, or the port of a service that has moved off this
+// node.
 func (f *Forwarder) ServeShared(ctx context.Context, l net.Listener, target routing.Target) {
 	var conns sync.WaitGroup
 	defer conns.Wait()
-	accept(ctx, l, func(c net.Conn) {
+	acceptLoop(ctx, l, func(c net.Conn) {
 		conns.Go(func() {
-			r := f.awaitRoute(ctx, c, func(t *table) *route { return t.byTarget[target] })
+			r := f.awaitRoute(ctx, c, func(t *indexedTable) *route { return t.byTarget[target] })
 			if r == nil {
 				return
 			}
-			if len(r.Systems) > 0 && !fromThisMachine(c) {
+			if len(r.Systems) > 0 && !isFromThisMachine(c) {
 				f.refuse(c)
 				return
 			}
-			if r.Shared == 0 { // the client may come round again; not at full speed
-				wait.For(ctx, addressLag)
+			if r.Shared == 0 { // the keeper may send the connection back here, so slow down that loop
+				wait.For(ctx, sharedPortLoopDelay)
 			}
-			s := search{target: target, shared: true}
-			if r.ShowsVisitors && !fromThisMachine(c) {
+			s := upstreamSearch{target: target, shared: true}
+			if r.ShowsVisitors && !isFromThisMachine(c) {
 				s.visitor = c.RemoteAddr().(*net.TCPAddr).AddrPort().Addr().Unmap()
 			}
-			f.serve(ctx, s, c, &conns)
+			f.forwardClient(ctx, s, c, &conns)
 		})
 	})
 }
 
-func fromThisMachine(c net.Conn) bool {
+func isFromThisMachine(c net.Conn) bool {
 	from := c.RemoteAddr().(*net.TCPAddr).IP
 	return from.IsLoopback() || from.Equal(c.LocalAddr().(*net.TCPAddr).IP)
 }
 
-// awaitRoute returns the route of a client, or refuses it. The clients of unknown routes are bounded like those of one service.
-func (f *Forwarder) awaitRoute(ctx context.Context, client net.Conn, find func(*table) *route) *route {
+// awaitRoute returns a client's route, waiting briefly if it is unknown. If none appears, it resets the client and returns nil. All waiting clients
+// share one service's connection limit.
+func (f *Forwarder) awaitRoute(ctx context.Context, client net.Conn, find func(*indexedTable) *route) *route {
 	splice.Guard(client)
 	if r := find(f.table.Load()); r != nil {
 		return r
 	}
-	if release, ok := f.slots.take("", ""); ok {
+	if release, ok := f.slots.tryAcquire("", ""); ok {
 		defer release()
-		if t := f.awaitTable(ctx, routeLag, func(t *table) bool { return find(t) != nil }); t != nil {
+		if t := f.awaitTable(ctx, unknownRouteWait, func(t *indexedTable) bool { return find(t) != nil }); t != nil {
 			return find(t)
 		}
 	}
@@ -114,14 +118,14 @@ func (f *Forwarder) awaitRoute(ctx context.Context, client net.Conn, find func(*
 	return nil
 }
 
-// refuse resets a client: an orderly end would look like an empty answer.
+// refuse resets a client connection, because an orderly close would look like an empty response.
 func (f *Forwarder) refuse(client net.Conn) {
 	f.counts.refused.Add(1)
 	splice.Reset(client)
 }
 
-func (f *Forwarder) takeSlot(target routing.Target) (release func(), err error) {
-	release, ok := f.slots.take(target.System, target.Service)
+func (f *Forwarder) acquireConnSlot(target routing.Target) (release func(), err error) {
+	release, ok := f.slots.tryAcquire(target.System, target.Service)
 	if ok {
 		return release, nil
 	}
@@ -131,9 +135,9 @@ func (f *Forwarder) takeSlot(target routing.Target) (release func(), err error) 
 	return nil, errors.New("too many connections")
 }
 
-// serve may return while the connection goes on. open counts it until it has ended.
-func (f *Forwarder) serve(ctx context.Context, s search, client net.Conn, open *sync.WaitGroup) {
-	release, err := f.takeSlot(s.target)
+// forwardClient connects a client to an upstream. It may return while data is still flowing; open counts the connection until it ends.
+func (f *Forwarder) forwardClient(ctx context.Context, s upstreamSearch, client net.Conn, open *sync.WaitGroup) {
+	release, err := f.acquireConnSlot(s.target)
 	if err != nil {
 		splice.Reset(client)
 		return
@@ -149,19 +153,19 @@ func (f *Forwarder) serve(ctx context.Context, s search, client net.Conn, open *
 		Agree(client)
 	}
 	ctx, cancel := context.WithCancel(ctx)
-	unwatch := f.watch(func(t *table) bool {
-		if s.datagrams { // no instance ends a flow when it leaves
-			now, _ := t.upstream(s.target, o.upstream.Node)
+	unwatch := f.resetWhenForbidden(func(t *indexedTable) bool {
+		if s.datagrams { // end a UDP flow when its instance leaves the route, because UDP has no close
+			now, _ := t.upstreamOnNode(s.target, o.upstream.Node)
 			return now.Address != o.upstream.Address || now.LastResort && !o.upstream.LastResort
 		}
-		return t.cutOff(s.target, o.upstream.Node) || !s.shared && t.failedOver(s.target, o.upstream.Node)
+		return t.mustResetConns(s.target, o.upstream.Node) || !s.shared && t.hasFailedOver(s.target, o.upstream.Node)
 	}, func() { splice.Reset(client); cancel() })
 	open.Add(1)
 	f.join(ctx, o.stream, client, func() { unwatch(); cancel(); release(); open.Done() })
 }
 
-// accept takes connections until the listener fails or ctx ends. It then closes the listener, so that nobody waits there.
-func accept(ctx context.Context, l net.Listener, take func(net.Conn)) {
+// acceptLoop accepts connections until the listener fails or ctx ends. It then closes the listener, so that no client waits in its backlog.
+func acceptLoop(ctx context.Context, l net.Listener, take func(net.Conn)) {
 	defer l.Close()
 	defer context.AfterFunc(ctx, func() { _ = l.Close() })()
 	for {
@@ -169,15 +173,14 @@ func accept(ctx context.Context, l net.Listener, take func(net.Conn)) {
 		case err == nil:
 			take(c)
 		case isTemporary(err):
-			wait.For(ctx, acceptPause)
+			wait.For(ctx, acceptRetryPause)
 		default:
 			return
 		}
 	}
 }
 
-// isTemporary reports whether accepting may succeed later: a connection was given up before it was taken, or there are no
-// descriptors at the moment.
+// isTemporary reports whether a failed Accept may succeed later: the client aborted its connection, or file descriptors or memory ran out.
 func isTemporary(err error) bool {
 	for _, e := range []error{syscall.ECONNABORTED, syscall.EMFILE, syscall.ENFILE, syscall.ENOBUFS, syscall.ENOMEM, syscall.EINTR} {
 		if errors.Is(err, e) {

@@ -18,20 +18,20 @@ import (
 )
 
 const (
-	subject  = "isonomia proxy" // tells the certificate from anything else that a node's key signs
-	protocol = "isonomia-link/1"
+	proxyCertSubject = "isonomia proxy" // distinguishes this certificate from anything else that a node's key signs
+	linkALPN         = "isonomia-link/1"
 )
 
-// Credentials returns, as PEM, the key of a node's proxy and a certificate in which the node's key vouches for it. The result is
-// always the same, and tells nothing about the node's key. It does not expire: it counts while the node is a member.
+// Credentials returns, as PEM, a key for the node's proxy and a certificate for it, signed with the node's key. The result is deterministic, and
+// reveals nothing about the node's private key. It never expires, but is accepted only while the node is a member.
 func Credentials(node ed25519.PrivateKey) ([]byte, error) {
-	seed, err := hkdf.Key(sha256.New, node.Seed(), nil, subject, ed25519.SeedSize)
+	seed, err := hkdf.Key(sha256.New, node.Seed(), nil, proxyCertSubject, ed25519.SeedSize)
 	if err != nil {
 		return nil, fmt.Errorf("derive the proxy's key: %w", err)
 	}
 	key := ed25519.NewKeyFromSeed(seed)
-	template := &x509.Certificate{SerialNumber: big.NewInt(1), Subject: pkix.Name{CommonName: subject},
-		NotBefore: time.Unix(0, 0), NotAfter: time.Date(9999, 12, 31, 23, 59, 59, 0, time.UTC)} // "never" in RFC 5280
+	template := &x509.Certificate{SerialNumber: big.NewInt(1), Subject: pkix.Name{CommonName: proxyCertSubject},
+		NotBefore: time.Unix(0, 0), NotAfter: time.Date(9999, 12, 31, 23, 59, 59, 0, time.UTC)} // RFC 5280 defines this date as "never expires"
 	issuer := &x509.Certificate{Subject: pkix.Name{CommonName: "isonomia node"}, SubjectKeyId: node.Public().(ed25519.PublicKey)}
 	certificate, err1 := x509.CreateCertificate(rand.Reader, template, issuer, key.Public(), node)
 	private, err2 := x509.MarshalPKCS8PrivateKey(key)
@@ -41,31 +41,30 @@ func Credentials(node ed25519.PrivateKey) ([]byte, error) {
 	return append(pem.EncodeToMemory(&pem.Block{Type: "CERTIFICATE", Bytes: certificate}), pem.EncodeToMemory(&pem.Block{Type: "PRIVATE KEY", Bytes: private})...), nil
 }
 
-// identity is what a proxy shows in handshakes.
-type identity struct{ certificate tls.Certificate }
+// tlsIdentity is the certificate that a proxy presents to other proxies.
+type tlsIdentity struct{ certificate tls.Certificate }
 
-func parseCredentials(text []byte) (*identity, error) {
+func parseCredentials(text []byte) (*tlsIdentity, error) {
 	certificate, err := tls.X509KeyPair(text, text)
 	if err != nil {
 		return nil, fmt.Errorf("read the proxy's credentials: %w", err)
 	}
-	return &identity{certificate}, nil
+	return &tlsIdentity{certificate}, nil
 }
 
-// config returns the settings for either end of a link. Only the proxies of nodes that satisfy admit get through, also when a
-// session is resumed.
-func (id *identity) config(admit func(node string) bool) *tls.Config {
+// tlsConfig returns the TLS settings for either end of a link. It accepts only the proxies of nodes that satisfy admit, even on a resumed session.
+func (id *tlsIdentity) tlsConfig(admit func(node string) bool) *tls.Config {
 	c := &tls.Config{
-		MinVersion: tls.VersionTLS13, NextProtos: []string{protocol},
+		MinVersion: tls.VersionTLS13, NextProtos: []string{linkALPN},
 		ServerName:         "node.isonomia",                            // sent in clear text, so it identifies no node
-		InsecureSkipVerify: true, ClientAuth: tls.RequireAnyClientCert, // VerifyConnection decides
+		InsecureSkipVerify: true, ClientAuth: tls.RequireAnyClientCert, // VerifyConnection does the verification
 		DynamicRecordSizingDisabled: true,
 		ClientSessionCache:          tls.NewLRUClientSessionCache(1),
 		VerifyConnection: func(s tls.ConnectionState) error {
-			if len(s.PeerCertificates) == 0 || !s.DidResume && !vouchedFor(s.PeerCertificates[0]) {
+			if len(s.PeerCertificates) == 0 || !s.DidResume && !isSignedByNodeKey(s.PeerCertificates[0]) {
 				return errors.New("the certificate is not that of a node's proxy")
 			}
-			if node := nodeOf(s); !admit(node) {
+			if node := peerNodeID(s); !admit(node) {
 				return fmt.Errorf("node %.8s is not expected here", node)
 			}
 			return nil
@@ -77,10 +76,12 @@ func (id *identity) config(admit func(node string) bool) *tls.Config {
 	return c
 }
 
-// vouchedFor reports whether the key that a certificate names as its authority has signed it for a proxy.
-func vouchedFor(c *x509.Certificate) bool {
-	return c.Subject.CommonName == subject && len(c.AuthorityKeyId) == ed25519.PublicKeySize &&
+// isSignedByNodeKey reports whether c is a proxy's certificate, signed by the node key in its AuthorityKeyId field.
+func isSignedByNodeKey(c *x509.Certificate) bool {
+	return c.Subject.CommonName == proxyCertSubject && len(c.AuthorityKeyId) == ed25519.PublicKeySize &&
 		ed25519.Verify(c.AuthorityKeyId, c.RawTBSCertificate, c.Signature)
 }
 
-func nodeOf(s tls.ConnectionState) string { return mesh.NodeID(s.PeerCertificates[0].AuthorityKeyId) }
+func peerNodeID(s tls.ConnectionState) string {
+	return mesh.NodeID(s.PeerCertificates[0].AuthorityKeyId)
+}

@@ -12,32 +12,33 @@ import (
 	"github.com/isonomia-mesh/isonomia/internal/net/splice"
 )
 
-// parkAfter is how long a direction without data keeps its goroutine, at least.
-const parkAfter = 100 * time.Millisecond
+// parkAfterIdle is the minimum time that an idle direction of a connection keeps its goroutine.
+const parkAfterIdle = 100 * time.Millisecond
 
-// junction is splice.Join without goroutines for idle directions. Their stacks would be half of a connection's memory.
-type junction struct {
+// connPair copies between two connections like splice.Join, but an idle direction has no goroutine. Goroutine stacks would be half of an idle
+// connection's memory.
+type connPair struct {
 	ctx     context.Context
-	parking *parking
+	parking *idlePoller
 	ends    [2]*splice.End
-	tickets [2]int32         // in parking, by the end that is read
-	ended   [2]chan struct{} // likewise
-	left    atomic.Int32     // directions
+	tickets [2]int32         // each direction's id in the idlePoller, indexed by the end that it reads
+	ended   [2]chan struct{} // closed when the direction that reads this end has finished
+	left    atomic.Int32     // number of unfinished directions
 	done    func()
 }
 
-// join forwards between a stream and its client, and then calls done. It may return before that.
+// join copies data between a stream and its client in both directions, and then calls done. It may return before done is called.
 func (f *Forwarder) join(ctx context.Context, stream Stream, client net.Conn, done func()) {
 	plain, _ := stream.(Plain)
-	if !parkable(plain.Conn) || !parkable(client) {
+	if !isParkable(plain.Conn) || !isParkable(client) {
 		defer done()
 		stream.Join(ctx, client)
 		return
 	}
-	j := &junction{ctx: ctx, parking: f.parking()}
+	j := &connPair{ctx: ctx, parking: f.parking()}
 	for i, c := range []net.Conn{client, plain.Conn} {
 		j.ends[i], j.tickets[i], j.ended[i] = splice.NewEnd(c), j.parking.tickets.Add(1), make(chan struct{})
-		j.ends[i].LimitUnsent(maxUnsent)
+		j.ends[i].LimitUnsent(maxUnsentBytes)
 		_ = c.SetDeadline(time.Time{})
 	}
 	stop := context.AfterFunc(ctx, func() {
@@ -48,12 +49,12 @@ func (f *Forwarder) join(ctx context.Context, stream Stream, client net.Conn, do
 	})
 	j.done = func() { stop(); done() }
 	j.left.Store(2)
-	go j.pass(1)
-	j.pass(0)
+	go j.copyDirection(1)
+	j.copyDirection(0)
 }
 
-// parkable reports whether all that c has yet to yield after a timeout is in its socket.
-func parkable(c net.Conn) bool {
+// isParkable reports whether c buffers no data of its own after a read timeout, so that epoll on its socket can tell when to read again.
+func isParkable(c net.Conn) bool {
 	switch c.(type) {
 	case *net.TCPConn, *link:
 		return true
@@ -61,26 +62,26 @@ func parkable(c net.Conn) bool {
 	return false
 }
 
-// pass copies from one end until that is idle or has ended.
-func (j *junction) pass(i int) {
+// copyDirection copies from end i to the other end, until end i is idle or has ended.
+func (j *connPair) copyDirection(i int) {
 	from, to := j.ends[i], j.ends[1-i]
 	err := os.ErrDeadlineExceeded
 	for n := int64(1); errors.Is(err, os.ErrDeadlineExceeded); {
 		if n == 0 {
-			j.parking.park(j.tickets[i], from.Conn.(syscall.Conn), func() { j.pass(i) })
+			j.parking.park(j.tickets[i], from.Conn.(syscall.Conn), func() { j.copyDirection(i) })
 			return
 		}
-		_ = from.SetReadDeadline(time.Now().Add(parkAfter))
+		_ = from.SetReadDeadline(time.Now().Add(parkAfterIdle))
 		if l, ok := from.Conn.(*link); ok {
 			n, err = l.WriteTo(to.Conn)
 		} else {
-			n, err = pump(to.Conn, from.Conn.(syscall.Conn))
+			n, err = copyFromSocket(to.Conn, from.Conn.(syscall.Conn))
 		}
 	}
 	close(j.ended[i])
 	splice.PassEnd(j.ctx, to, from, err, j.ended[1-i])
 	if j.left.Add(-1) > 0 {
-		j.parking.wake(j.tickets[1-i]) // its socket may be closed now
+		j.parking.wake(j.tickets[1-i]) // the other direction's socket may have been closed, which epoll does not report
 		return
 	}
 	_, _ = from.Close(), to.Close()

@@ -16,47 +16,48 @@ import (
 	"github.com/isonomia-mesh/isonomia/internal/net/splice"
 )
 
-// keepAlive refreshes the mappings of NATs, and gives up after a quarter of an hour, as retransmissions do.
-var keepAlive = net.KeepAliveConfig{Enable: true, Idle: 30 * time.Second, Interval: 30 * time.Second, Count: 30}
+// linkKeepAlive keeps NAT mappings alive, and gives up after 15 minutes, as TCP retransmissions do.
+var linkKeepAlive = net.KeepAliveConfig{Enable: true, Idle: 30 * time.Second, Interval: 30 * time.Second, Count: 30}
 
-// link is a TLS connection that carries one connection or flow. TLS's closing alert is a half-close, and any other end is a reset.
+// link is a TLS connection between two proxies that carries one client connection or UDP flow. A TLS close_notify means a half-close; any other end
+// means a reset.
 type link struct {
-	net.Conn // the socket, for addresses and deadlines
+	net.Conn // the TCP socket; used only for addresses and deadlines
 	tls      *tls.Conn
-	records  *records
+	records  *recordBatcher
 	writing  sync.Mutex
 	onClose  atomic.Pointer[func()]
 }
 
-// newLink takes tls.Client or tls.Server as side.
+// newLink wraps a TCP connection in TLS. side is tls.Client or tls.Server.
 func (f *Forwarder) newLink(c *net.TCPConn, side func(net.Conn, *tls.Config) *tls.Conn, cfg *tls.Config) *link {
-	_ = c.SetKeepAliveConfig(keepAlive)
-	r := &records{TCPConn: c, in: newReader(c), counts: &f.counts}
+	_ = c.SetKeepAliveConfig(linkKeepAlive)
+	r := &recordBatcher{TCPConn: c, in: newLazyBufferReader(c), counts: &f.counts}
 	return &link{Conn: c, tls: side(r, cfg), records: r}
 }
 
-// Read waits for one record, and adds those that have arrived with it.
+// Read waits for one TLS record, and also returns the records that have already arrived behind it.
 func (l *link) Read(b []byte) (int, error) {
 	n, err := l.tls.Read(b)
 	if err == nil {
-		n += l.readArrived(b[n:])
+		n += l.readBuffered(b[n:])
 	}
 	return n, err
 }
 
-// readArrived does not wait. TLS keeps a real error for the next read.
-func (l *link) readArrived(b []byte) (total int) {
-	l.records.impatient = true
+// readBuffered decrypts the records that have already been received, without blocking. crypto/tls keeps any real error for the next read.
+func (l *link) readBuffered(b []byte) (total int) {
+	l.records.nonBlocking = true
 	for err := error(nil); err == nil && total < len(b); {
 		var n int
 		n, err = l.tls.Read(b[total:])
 		total += n
 	}
-	l.records.impatient = false
+	l.records.nonBlocking = false
 	return total
 }
 
-// WriteTo holds no buffer while it waits.
+// WriteTo copies the link's data to w, and holds no buffer while it waits.
 func (l *link) WriteTo(w io.Writer) (total int64, err error) {
 	for first := make([]byte, 1); ; {
 		if _, err := io.ReadFull(l.tls, first); err == io.EOF {
@@ -64,25 +65,25 @@ func (l *link) WriteTo(w io.Writer) (total int64, err error) {
 		} else if err != nil {
 			return total, err
 		}
-		buf := buffers.Get().(*buffer)
+		buf := copyBufferPool.Get().(*copyBuffer)
 		buf[0] = first[0]
-		n, err := w.Write(buf[:1+l.readArrived(buf[1:])])
-		buffers.Put(buf)
+		n, err := w.Write(buf[:1+l.readBuffered(buf[1:])])
+		copyBufferPool.Put(buf)
 		if total += int64(n); err != nil {
 			return total, err
 		}
 	}
 }
 
-// Write sends the records of a chunk with one system call.
+// Write encrypts b, and sends all TLS records of each chunk with one system call.
 func (l *link) Write(b []byte) (total int, err error) {
 	l.writing.Lock()
 	defer l.writing.Unlock()
 	for total < len(b) {
-		end := min(len(b), total+chunk)
-		l.records.gather()
-		for at := total; at < end && err == nil; at += recordSize {
-			_, err = l.tls.Write(b[at:min(end, at+recordSize)])
+		end := min(len(b), total+chunkBytes)
+		l.records.beginBatch()
+		for at := total; at < end && err == nil; at += tlsRecordBytes {
+			_, err = l.tls.Write(b[at:min(end, at+tlsRecordBytes)])
 		}
 		if flushErr := l.records.flush(); err == nil {
 			err = flushErr
@@ -101,11 +102,11 @@ func (l *link) CloseWrite() error {
 	return l.tls.CloseWrite()
 }
 
-// Close ends the link in order, unless it interrupts a write.
+// Close shuts the link down cleanly, unless a write is in progress; then the other end sees a reset.
 func (l *link) Close() error {
 	if l.writing.TryLock() {
 		_ = l.SetWriteDeadline(time.Now().Add(splice.FlushTimeout))
-		_ = l.tls.CloseWrite() // if it fails, the other end sees a reset
+		_ = l.tls.CloseWrite() // if this fails, the other end sees a reset
 		l.writing.Unlock()
 	}
 	if done := l.onClose.Swap(nil); done != nil {
@@ -116,65 +117,65 @@ func (l *link) Close() error {
 
 func (l *link) Reset() { splice.Reset(l.Conn) }
 
-// SyscallConn lets package splice see the state of the socket.
+// SyscallConn exposes the TCP socket, so that package splice can inspect its state.
 func (l *link) SyscallConn() (syscall.RawConn, error) { return l.records.SyscallConn() }
 
-// expectAcks has the kernel end the link if the other machine acknowledges nothing for so long; 0 = as usual. Unlike a deadline,
-// that does not mistake a busy proxy for a broken way.
-func (l *link) expectAcks(within time.Duration) {
-	setOption(l.records.in.socket, unix.IPPROTO_TCP, unix.TCP_USER_TIMEOUT, int(within.Milliseconds()))
+// setAckTimeout makes the kernel close the link if sent data stays unacknowledged for that long; 0 restores the default. Unlike a deadline, this does
+// not mistake a busy proxy for a broken network.
+func (l *link) setAckTimeout(within time.Duration) {
+	trySetSockopt(l.records.in.socket, unix.IPPROTO_TCP, unix.TCP_USER_TIMEOUT, int(within.Milliseconds()))
 }
 
-// setOption is for options without which a socket still works.
-func setOption(c syscall.RawConn, level, option, value int) {
+// trySetSockopt sets a socket option and ignores errors. Use it only for options without which the socket still works.
+func trySetSockopt(c syscall.RawConn, level, option, value int) {
 	_ = c.Control(func(fd uintptr) { _ = unix.SetsockoptInt(int(fd), level, option, value) })
 }
 
-// records is the socket as TLS sees it. It reads and writes many records at a time.
-type records struct {
+// recordBatcher is the net.Conn below crypto/tls. It reads and writes many TLS records per system call.
+type recordBatcher struct {
 	*net.TCPConn
-	counts *counts
+	counts *trafficCounters
 
-	in        *reader
-	unread    []byte
-	header    int    // how much of the present record's header was read
-	rest      uint16 // how much of its body was not
-	impatient bool   // a read that would wait times out
+	in          *lazyBufferReader
+	unread      []byte
+	header      int    // bytes of the current record's header that have been read
+	rest        uint16 // bytes of the current record's body that are still unread
+	nonBlocking bool   // Read returns a timeout error instead of blocking
 
-	mu       sync.Mutex // guards what follows: reading may write an alert
-	out      *buffer    // nil unless records are being gathered
+	mu       sync.Mutex  // guards the fields below, because a TLS read may write an alert
+	out      *copyBuffer // nil unless a write batch is open
 	gathered []byte
 }
 
-// TLS never shrinks its buffer for input. It stays at a few kilobytes, and not 40, if records are small and come one at a time.
+// crypto/tls never shrinks its input buffer. With small records, passed to it one at a time, the buffer stays at a few kilobytes instead of 40.
 const (
-	recordSize = 3 << 10
-	headerSize = 5 // ends with the record's length in two bytes
+	tlsRecordBytes       = 3 << 10
+	tlsRecordHeaderBytes = 5 // a TLS record header ends with the record's length in two bytes
 )
 
-// within returns how many of the next bytes belong to the present record, and counts them as read.
-func (r *records) within(next []byte) (n int) {
-	for ; r.header < headerSize && n < len(next); n, r.header = n+1, r.header+1 {
+// consumeRecordBytes returns how many bytes of next belong to the current TLS record, and counts them as read.
+func (r *recordBatcher) consumeRecordBytes(next []byte) (n int) {
+	for ; r.header < tlsRecordHeaderBytes && n < len(next); n, r.header = n+1, r.header+1 {
 		r.rest = r.rest<<8 | uint16(next[n])
 	}
 	body := min(len(next)-n, int(r.rest))
-	if r.rest -= uint16(body); r.header == headerSize && r.rest == 0 {
+	if r.rest -= uint16(body); r.header == tlsRecordHeaderBytes && r.rest == 0 {
 		r.header = 0
 	}
 	return n + body
 }
 
-func (r *records) Read(b []byte) (n int, err error) {
+func (r *recordBatcher) Read(b []byte) (n int, err error) {
 	if len(r.unread) == 0 {
-		if r.impatient {
+		if r.nonBlocking {
 			return 0, os.ErrDeadlineExceeded
 		}
-		if r.unread, err = r.in.next(); errors.Is(err, io.EOF) { // between two records, TLS would take it for an orderly end
+		if r.unread, err = r.in.next(); errors.Is(err, io.EOF) { // crypto/tls would treat an EOF between two records as an orderly close
 			err = syscall.ECONNRESET
 		}
 		r.counts.bytesReceived.Add(uint64(len(r.unread)))
 	}
-	n = copy(b, r.unread[:r.within(r.unread[:min(len(b), len(r.unread))])])
+	n = copy(b, r.unread[:r.consumeRecordBytes(r.unread[:min(len(b), len(r.unread))])])
 	if r.unread = r.unread[n:]; len(r.unread) == 0 {
 		r.unread = nil
 		r.in.release()
@@ -182,7 +183,7 @@ func (r *records) Read(b []byte) (n int, err error) {
 	return n, err
 }
 
-func (r *records) Write(b []byte) (int, error) {
+func (r *recordBatcher) Write(b []byte) (int, error) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	r.counts.bytesSent.Add(uint64(len(b)))
@@ -193,21 +194,22 @@ func (r *records) Write(b []byte) (int, error) {
 	return len(b), nil
 }
 
-func (r *records) gather() {
+func (r *recordBatcher) beginBatch() {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	r.out = buffers.Get().(*buffer)
+	r.out = copyBufferPool.Get().(*copyBuffer)
 	r.gathered = r.out[:0]
 }
 
-func (r *records) flush() error {
+func (r *recordBatcher) flush() error {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	_, err := r.TCPConn.Write(r.gathered)
-	buffers.Put(r.out)
+	copyBufferPool.Put(r.out)
 	r.out, r.gathered = nil, nil
 	return err
 }
 
-// SetWriteDeadline ignores TLS, which gives its closing alert five seconds. A half-close must wait for a slow reader as data do.
-func (r *records) SetWriteDeadline(time.Time) error { return nil }
+// SetWriteDeadline ignores the five-second deadline that crypto/tls sets for close_notify. A half-close must wait for a slow reader just as data
+// does.
+func (r *recordBatcher) SetWriteDeadline(time.Time) error { return nil }

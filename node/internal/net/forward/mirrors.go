@@ -14,32 +14,34 @@ import (
 )
 
 const (
-	syncerPatience = 15 * time.Second // for one that is being replaced
-	syncerIdle     = 10 * time.Second // after which the connection to it is closed
+	syncerRetryTimeout = 15 * time.Second // how long to retry while the syncer process is being replaced
+	syncerIdleTimeout  = 10 * time.Second // an idle connection to a syncer is closed after this time
 )
 
 var (
-	errMirrorMoved = errors.New("the mirror has moved to another node since the request was sent")
-	errOtherMount  = errors.New("the mirror was mounted, or has lost a write, since the request was sent")
+	errMirrorMoved     = errors.New("the mirror has moved to another node since the request was sent")
+	errMirrorRemounted = errors.New("the mirror was mounted, or has lost a write, since the request was sent")
 )
 
 var _ routing.Mirrors = (*Forwarder)(nil)
 
-// syncerKey names the syncer of a system on a node.
+// syncerKey identifies a syncer: the process that flushes a system's mirrored disk on one node.
 type syncerKey struct{ system, node string }
 
-// hasLost reports whether another node has the mirror now.
-func (k syncerKey) hasLost(t *table) bool { return cmp.Or(t.Mirrors[k.system], k.node) != k.node }
+// hasMirrorMoved reports whether the system's mirrored disk is now active on another node.
+func (k syncerKey) hasMirrorMoved(t *indexedTable) bool {
+	return cmp.Or(t.Mirrors[k.system], k.node) != k.node
+}
 
-// syncerClient lets all requests share their questions to one syncer.
+// syncerClient talks to one syncer (the process that flushes a mirrored disk), and merges concurrent requests into one call.
 type syncerClient struct {
 	syncerKey
 	f            *Forwarder
 	syncs, holds wait.Coalesced[time.Time]
-	idle         chan net.Conn // unbuffered: a goroutine offers each
+	idle         chan net.Conn // idle connections; unbuffered, because a goroutine holds and offers each one
 }
 
-func (f *Forwarder) syncer(key syncerKey) *syncerClient {
+func (f *Forwarder) syncerClientFor(key syncerKey) *syncerClient {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	if f.syncers[key] == nil {
@@ -57,31 +59,31 @@ func (f *Forwarder) Mirror(system string) (node string, mirrored bool) {
 // LastHeld implements routing.Mirrors.
 func (f *Forwarder) LastHeld(ctx context.Context, system string) (last time.Time) {
 	if node, _ := f.Mirror(system); node != "" {
-		s := f.syncer(syncerKey{system, node})
-		last, _ = s.holds.Join(ctx, func() (time.Time, error) { return s.ask(syncer.Held) })
+		s := f.syncerClientFor(syncerKey{system, node})
+		last, _ = s.holds.Join(ctx, func() (time.Time, error) { return s.call(syncer.Held) })
 	}
 	return last
 }
 
-// AwaitSync implements routing.Mirrors. It waits for a held disk as long as its syncer lives.
+// AwaitSync implements routing.Mirrors. If the disk's writes are blocked, it waits as long as the syncer process is alive.
 func (f *Forwarder) AwaitSync(ctx context.Context, w routing.Write) error {
 	var giveUp time.Time
-	for pause := (wait.Backoff{First: firstPause, Most: lastPause}); ; {
+	for pause := (wait.Backoff{First: minRetryDelay, Most: maxRetryDelay}); ; {
 		t := f.table.Load()
 		w.Node = cmp.Or(w.Node, t.Mirrors[w.System])
 		key := syncerKey{w.System, w.Node}
-		if key.hasLost(t) {
+		if key.hasMirrorMoved(t) {
 			return errMirrorMoved
 		}
-		s := f.syncer(key)
-		since, err := s.syncs.Join(ctx, func() (time.Time, error) { return s.ask(syncer.Sync) })
+		s := f.syncerClientFor(key)
+		since, err := s.syncs.Join(ctx, func() (time.Time, error) { return s.call(syncer.Sync) })
 		switch {
 		case err == nil && since.After(w.Sent):
-			return errOtherMount
+			return errMirrorRemounted
 		case err == nil, errors.Is(err, syncer.ErrFailed), ctx.Err() != nil:
 			return err
 		case giveUp.IsZero():
-			giveUp = time.Now().Add(syncerPatience)
+			giveUp = time.Now().Add(syncerRetryTimeout)
 		case time.Now().After(giveUp):
 			return fmt.Errorf("ask the mirror's node to flush writes to disk: %w", err)
 		}
@@ -89,18 +91,18 @@ func (f *Forwarder) AwaitSync(ctx context.Context, w routing.Write) error {
 	}
 }
 
-func (s *syncerClient) ask(question func(net.Conn) (time.Time, error)) (time.Time, error) {
+func (s *syncerClient) call(question func(net.Conn) (time.Time, error)) (time.Time, error) {
 	c, err := s.connect()
 	if err != nil {
 		return time.Time{}, err
 	}
-	unwatch := s.f.watch(s.hasLost, func() { go c.Close() }) // closing a link may block
+	unwatch := s.f.resetWhenForbidden(s.hasMirrorMoved, func() { go c.Close() }) // in a goroutine, because closing a link may block
 	answer, err := question(c)
 	if unwatch(); err != nil {
 		c.Close()
 		return answer, err
 	}
-	s.f.background(func() { s.keep(c) })
+	s.f.goBackground(func() { s.offerIdleConn(c) })
 	return answer, nil
 }
 
@@ -119,11 +121,11 @@ func (s *syncerClient) connect() (net.Conn, error) {
 	return s.f.peer(s.node).open(s.f.life, Request{Target: routing.SyncTarget(s.system), Node: s.node})
 }
 
-func (s *syncerClient) keep(c net.Conn) {
+func (s *syncerClient) offerIdleConn(c net.Conn) {
 	select {
 	case s.idle <- c:
 		return
-	case <-time.After(syncerIdle):
+	case <-time.After(syncerIdleTimeout):
 	case <-s.f.life.Done():
 	}
 	c.Close()

@@ -76,7 +76,7 @@ func TestOnlyTheMountThatTookAWriteConfirmsIt(t *testing.T) {
 		}
 		w = upload()
 		disk.Remount()
-		expect("on the next mount", ask(w), errOtherMount)
+		expect("on the next mount", ask(w), errMirrorRemounted)
 
 		w = upload()
 		c := must(syncer.Dial(holder.cfg.Dir, w.System))

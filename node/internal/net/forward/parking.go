@@ -10,35 +10,35 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// parking waits for many idle sockets with one goroutine. A needless wake does no harm.
-type parking struct {
+// idlePoller waits for many idle sockets with one goroutine and one epoll instance. A spurious wake-up is harmless.
+type idlePoller struct {
 	tickets atomic.Int32
 
-	mu     sync.Mutex // guards what follows
-	epoll  int        // negative: there is none, and nothing stays parked
+	mu     sync.Mutex // guards the fields below
+	epoll  int        // the epoll descriptor; if negative, sockets are resumed at once instead of parked
 	parked map[int32]func()
 }
 
-func (f *Forwarder) openParking() *parking {
-	p := &parking{parked: map[int32]func(){}}
+func (f *Forwarder) newIdlePoller() *idlePoller {
+	p := &idlePoller{parked: map[int32]func(){}}
 	var err error
 	if p.epoll, err = unix.EpollCreate1(unix.EPOLL_CLOEXEC); err != nil {
 		f.cfg.Log.Warn("the proxy cannot suspend idle connections, so they will take more memory", "err", err)
 		return p
 	}
-	_ = unix.SetNonblock(p.epoll, true) // so Go's poller waits for it
+	_ = unix.SetNonblock(p.epoll, true) // non-blocking, so that Go's poller waits for the descriptor
 	file := os.NewFile(uintptr(p.epoll), "epoll")
 	shut := sync.OnceFunc(func() { p.close(); _ = file.Close() })
 	context.AfterFunc(f.life, shut)
-	f.background(func() {
+	f.goBackground(func() {
 		defer shut()
 		p.run(file)
 	})
 	return p
 }
 
-// run wakes readable sockets until the file is closed.
-func (p *parking) run(epoll *os.File) {
+// run resumes each parked socket that becomes readable, until the epoll file is closed.
+func (p *idlePoller) run(epoll *os.File) {
 	raw, _ := epoll.SyscallConn() // fails only for a nil file
 	events := make([]unix.EpollEvent, 128)
 	_ = raw.Read(func(fd uintptr) bool {
@@ -54,8 +54,8 @@ func (p *parking) run(epoll *os.File) {
 	})
 }
 
-// park starts resume in a goroutine when c is readable. Whoever closes c meanwhile must then call wake.
-func (p *parking) park(ticket int32, c syscall.Conn, resume func()) {
+// park calls resume in a new goroutine once c is readable. Whoever closes c before then must call wake with the same ticket.
+func (p *idlePoller) park(ticket int32, c syscall.Conn, resume func()) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	raw, err := c.SyscallConn()
@@ -64,14 +64,14 @@ func (p *parking) park(ticket int32, c syscall.Conn, resume func()) {
 		if err = unix.EpollCtl(p.epoll, unix.EPOLL_CTL_MOD, int(fd), event); err == unix.ENOENT {
 			err = unix.EpollCtl(p.epoll, unix.EPOLL_CTL_ADD, int(fd), event)
 		}
-	}) != nil || err != nil || p.parked[ticket] != nil { // tickets wrap around
+	}) != nil || err != nil || p.parked[ticket] != nil { // the ticket may be in use, because the counter wraps around
 		go resume()
 		return
 	}
 	p.parked[ticket] = resume
 }
 
-func (p *parking) wake(ticket int32) {
+func (p *idlePoller) wake(ticket int32) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	if resume := p.parked[ticket]; resume != nil {
@@ -80,7 +80,7 @@ func (p *parking) wake(ticket int32) {
 	}
 }
 
-func (p *parking) close() {
+func (p *idlePoller) close() {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	for _, resume := range p.parked {

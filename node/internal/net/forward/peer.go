@@ -17,37 +17,37 @@ import (
 )
 
 const (
-	minAckTimeout    = 600 * time.Millisecond // for the other machine's kernel; four round trips if that is more
-	handshakeTimeout = 3 * time.Second        // for its proxy, which may have to be started
-	answerTimeout    = dialTimeout + 2*time.Second
-	maxHandshakes    = 32 // with one node at a time, so that a burst queues here and does not time out there
-	maxSpares        = 8
-	spareFor         = 25 * time.Second // less than requestTimeout
-	probePause       = time.Second
-	probeHeadStart   = 20 * time.Millisecond // of a probe over the mesh way
-	segmentSize      = 1220                  // fits an MTU of 1,280, as the packets of the mesh do
+	minAckTimeout     = 600 * time.Millisecond // for a TCP acknowledgement from the other machine; raised to four round trips if that is more
+	handshakeTimeout  = 3 * time.Second        // long enough for the other node to start its proxy
+	linkAnswerTimeout = dialTimeout + 2*time.Second
+	maxHandshakes     = 32 // concurrent handshakes per node, so that a burst queues on this side instead of timing out on the other
+	maxSpareLinks     = 8
+	spareLinkLifetime = 25 * time.Second // must be less than requestTimeout, after which the other node closes an unused link
+	minProbeInterval  = time.Second
+	probeHeadStart    = 20 * time.Millisecond // how long a TCP probe may run before the connection falls back to the mesh
+	tcpSegmentBytes   = 1220                  // TCP segment size that fits an MTU of 1,280, as the mesh's packets do
 )
 
-var errBlocked = errors.New("the node cannot be reached by TCP")
+var errTCPBlocked = errors.New("the node cannot be reached by TCP")
 
-// peer is what this node knows about the ways to another. The peer with its own id stands for its agent.
+// peer holds the spare links to another node, and what is known about reaching it. The peer with this node's own id stands for the local agent.
 type peer struct {
-	f          *Forwarder
-	id         string
-	addresses  []string
-	tls        *tls.Config
-	reputation reputation
-	contact    contact
+	f         *Forwarder
+	id        string
+	addresses []string
+	tls       *tls.Config
+	history   dialHistory
+	contact   reachability
 
-	handshakes chan struct{} // one for each that is under way
-	spares     chan *link    // unbuffered: the goroutine that made a spare offers it
-	sparing    atomic.Int32  // how many such goroutines there are
-	preferred  atomic.Int32  // the index of the address that worked last
+	handshakes chan struct{} // semaphore for the running handshakes
+	spares     chan *link    // pre-opened links; unbuffered, because the goroutine that opened each one holds and offers it
+	spareCount atomic.Int32  // number of goroutines that open or hold a spare link
+	preferred  atomic.Int32  // index of the address that worked last
 	roundTrip  atomic.Int64
-	blocked    atomic.Bool // TCP has failed, and no probe has succeeded since
+	blocked    atomic.Bool // TCP to this node has failed, and no probe has succeeded since
 
-	mu        sync.Mutex      // guards what follows
-	probing   context.Context // ends with the last probe
+	mu        sync.Mutex      // guards the fields below
+	probing   context.Context // cancelled when the latest probe ends
 	nextProbe time.Time
 }
 
@@ -55,47 +55,48 @@ func (f *Forwarder) peer(id string) *peer {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	if f.peers[id] == nil {
-		f.peers[id] = &peer{f: f, id: id, addresses: f.table.Load().addresses(id),
-			tls:        f.identity.config(func(node string) bool { return node == id }),
+		f.peers[id] = &peer{f: f, id: id, addresses: f.table.Load().linkAddresses(id),
+			tls:        f.identity.tlsConfig(func(node string) bool { return node == id }),
 			handshakes: make(chan struct{}, maxHandshakes), spares: make(chan *link)}
 	}
 	return f.peers[id]
 }
 
-// open asks the node for a connection: over TCP if that gets through, else through the agents.
+// open asks the node for a connection, directly over TCP if possible, and otherwise through the agents' QUIC mesh.
 func (p *peer) open(ctx context.Context, req Request) (*link, error) {
-	l, err := p.overTCP(ctx, req)
-	if answered(err) {
+	l, err := p.openOverTCP(ctx, req)
+	if nodeAnswered(err) {
 		return l, err
 	}
-	probing, began := p.probe()
+	probing, began := p.startProbe()
 	if began {
 		wait.For(ctx, probeHeadStart, probing.Done())
 	}
 	if p.blocked.Load() {
-		if l, err = p.overMesh(ctx, req, probing); answered(err) {
+		if l, err = p.openOverMesh(ctx, req, probing); nodeAnswered(err) {
 			return l, err
 		}
 		if wait.For(ctx, p.ackTimeout(), probing.Done()); p.blocked.Load() {
-			return nil, fmt.Errorf("%w, and connecting through the agent failed too: %w", errBlocked, err)
+			return nil, fmt.Errorf("%w, and connecting through the agent failed too: %w", errTCPBlocked, err)
 		}
 	}
-	return p.overTCP(ctx, req)
+	return p.openOverTCP(ctx, req)
 }
 
-func (p *peer) overTCP(ctx context.Context, req Request) (*link, error) {
+func (p *peer) openOverTCP(ctx context.Context, req Request) (*link, error) {
 	l, err := p.request(ctx, req)
 	if err == nil {
 		p.f.counts.tcp.Add(1)
 	}
-	if !answered(err) && !errors.Is(err, errBlocked) && ctx.Err() == nil && !p.blocked.Swap(true) {
+	if !nodeAnswered(err) && !errors.Is(err, errTCPBlocked) && ctx.Err() == nil && !p.blocked.Swap(true) {
 		p.f.cfg.Log.Info("cannot reach a node by TCP; using the agents' UDP connection (mesh) instead", "node", p.id, "err", err)
 	}
 	return l, err
 }
 
-// overMesh gives up when the probe finds that TCP works: the mesh takes seconds to find that an agent is missing.
-func (p *peer) overMesh(ctx context.Context, req Request, probing context.Context) (*link, error) {
+// openOverMesh connects through the agents. It gives up once the probe finds that TCP works, because the mesh takes seconds to notice a missing
+// agent.
+func (p *peer) openOverMesh(ctx context.Context, req Request, probing context.Context) (*link, error) {
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
 	defer context.AfterFunc(probing, func() {
@@ -110,7 +111,7 @@ func (p *peer) overMesh(ctx context.Context, req Request, probing context.Contex
 	return l, err
 }
 
-// request sends a request on a spare link, or on a new one. Spares grow in number while they are too few.
+// request sends req on a spare link, or on a new link if there is none. Each success opens another spare, so the pool grows with demand.
 func (p *peer) request(ctx context.Context, req Request) (*link, error) {
 	for !p.blocked.Load() {
 		var l *link
@@ -119,25 +120,25 @@ func (p *peer) request(ctx context.Context, req Request) (*link, error) {
 		select {
 		case l, spare = <-p.spares:
 		default:
-			if l, err = p.dialInTurn(ctx); err != nil {
+			if l, err = p.dialWithHandshakeLimit(ctx); err != nil {
 				return nil, err
 			}
 		}
-		if err = p.ask(ctx, l, req.String()); err == nil {
-			p.f.background(p.keepSpare)
+		if err = p.sendRequestLine(ctx, l, req.String()); err == nil {
+			p.f.goBackground(p.openSpareLink)
 			return l, nil
 		}
 		if closed := errors.Is(err, syscall.ECONNRESET) || errors.Is(err, syscall.EPIPE); !spare || !closed {
 			return nil, err
 		}
 	}
-	return nil, errBlocked
+	return nil, errTCPBlocked
 }
 
-// ask resets the link unless the answer is yes.
-func (p *peer) ask(ctx context.Context, l *link, line string) error {
+// sendRequestLine sends a request and reads the answer. It resets the link unless the request is accepted.
+func (p *peer) sendRequestLine(ctx context.Context, l *link, line string) error {
 	stop := context.AfterFunc(ctx, l.Reset)
-	_ = l.SetDeadline(time.Now().Add(answerTimeout))
+	_ = l.SetDeadline(time.Now().Add(linkAnswerTimeout))
 	err := Ask(l, line)
 	if !stop() {
 		err = ctx.Err()
@@ -146,29 +147,29 @@ func (p *peer) ask(ctx context.Context, l *link, line string) error {
 		l.Reset()
 		return err
 	}
-	l.expectAcks(0)
+	l.setAckTimeout(0)
 	return l.SetDeadline(time.Time{})
 }
 
-func (p *peer) keepSpare() {
-	defer p.sparing.Add(-1)
-	if p.sparing.Add(1) > maxSpares {
+func (p *peer) openSpareLink() {
+	defer p.spareCount.Add(-1)
+	if p.spareCount.Add(1) > maxSpareLinks {
 		return
 	}
-	l, err := p.dialInTurn(p.f.life)
+	l, err := p.dialWithHandshakeLimit(p.f.life)
 	if err != nil {
 		return
 	}
 	select {
 	case p.spares <- l:
 		return
-	case <-time.After(spareFor):
+	case <-time.After(spareLinkLifetime):
 	case <-p.f.life.Done():
 	}
 	l.Reset()
 }
 
-// dropSpares is for links from before an outage: each could cost a client another timeout.
+// dropSpares closes the spare links after an outage, because each dead one could cost a client another timeout.
 func (p *peer) dropSpares() {
 	for {
 		select {
@@ -184,7 +185,7 @@ func (p *peer) ackTimeout() time.Duration {
 	return min(max(minAckTimeout, 4*time.Duration(p.roundTrip.Load())), handshakeTimeout)
 }
 
-func (p *peer) dialInTurn(ctx context.Context) (*link, error) {
+func (p *peer) dialWithHandshakeLimit(ctx context.Context) (*link, error) {
 	select {
 	case p.handshakes <- struct{}{}:
 		defer func() { <-p.handshakes }()
@@ -193,7 +194,7 @@ func (p *peer) dialInTurn(ctx context.Context) (*link, error) {
 	}
 	switch {
 	case p.blocked.Load():
-		return nil, errBlocked
+		return nil, errTCPBlocked
 	case len(p.addresses) == 0:
 		return nil, errors.New("no address of the node is known")
 	}
@@ -202,7 +203,7 @@ func (p *peer) dialInTurn(ctx context.Context) (*link, error) {
 
 func (p *peer) dial(ctx context.Context, address string, timeout time.Duration) (*link, error) {
 	dialer := net.Dialer{Timeout: timeout, KeepAlive: -1, Control: func(_, _ string, c syscall.RawConn) error {
-		setOption(c, unix.IPPROTO_TCP, unix.TCP_MAXSEG, segmentSize)
+		trySetSockopt(c, unix.IPPROTO_TCP, unix.TCP_MAXSEG, tcpSegmentBytes)
 		return nil
 	}}
 	began := time.Now()
@@ -212,7 +213,7 @@ func (p *peer) dial(ctx context.Context, address string, timeout time.Duration) 
 	}
 	p.roundTrip.Store(int64(time.Since(began)))
 	l := p.f.newLink(c.(*net.TCPConn), tls.Client, p.tls)
-	l.expectAcks(p.ackTimeout())
+	l.setAckTimeout(p.ackTimeout())
 	_ = l.SetDeadline(time.Now().Add(handshakeTimeout))
 	if err := l.tls.HandshakeContext(ctx); err != nil {
 		l.Reset()
@@ -221,22 +222,23 @@ func (p *peer) dial(ctx context.Context, address string, timeout time.Duration) 
 	return l, nil
 }
 
-// probe tries TCP in the background, unless that was just done. The context ends with the probe.
-func (p *peer) probe() (probing context.Context, began bool) {
+// startProbe tests in the background whether TCP reaches the node, unless a probe is running or has just run. The returned context ends with the
+// probe.
+func (p *peer) startProbe() (probing context.Context, began bool) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	if p.probing != nil && (p.probing.Err() == nil || time.Now().Before(p.nextProbe)) {
 		return p.probing, false
 	}
 	probing, end := context.WithCancel(p.f.life)
-	p.probing, p.nextProbe = probing, time.Now().Add(probePause)
-	p.f.background(func() {
+	p.probing, p.nextProbe = probing, time.Now().Add(minProbeInterval)
+	p.f.goBackground(func() {
 		defer end()
 		var tries sync.WaitGroup
 		defer tries.Wait()
 		for i := range p.addresses {
 			tries.Go(func() {
-				if p.tryAddress(probing, i) {
+				if p.probeAddress(probing, i) {
 					end()
 				}
 			})
@@ -245,14 +247,15 @@ func (p *peer) probe() (probing context.Context, began bool) {
 	return probing, true
 }
 
-// tryAddress sends an empty request. Only its refusal shows that the other end has accepted this node.
-func (p *peer) tryAddress(ctx context.Context, i int) bool {
+// probeAddress tests the node's address i by sending an empty request. Only the refusal of that request proves that the other end accepted this
+// node's certificate.
+func (p *peer) probeAddress(ctx context.Context, i int) bool {
 	l, err := p.dial(ctx, p.addresses[i], handshakeTimeout)
 	if err != nil {
 		return false
 	}
 	defer l.Reset()
-	if !answered(p.ask(ctx, l, "")) {
+	if !nodeAnswered(p.sendRequestLine(ctx, l, "")) {
 		return false
 	}
 	p.dropSpares()

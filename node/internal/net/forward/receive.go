@@ -19,37 +19,37 @@ import (
 )
 
 const (
-	maxWaiting     = 256 // links without a request: of one member, from one member's address, and of all strangers together
-	strangerRate   = 100 // handshakes a second
-	requestTimeout = 40 * time.Second
-	lastRequests   = time.Second            // for links that wait when the listener is closed
-	upstreamLag    = 250 * time.Millisecond // the asking node may have a newer table
+	maxPendingLinks            = 256 // links that have not sent a request yet; counted per member, per member's IP address, and for all unknown addresses together
+	unknownSourceHandshakeRate = 100 // handshakes per second from IP addresses of no known member
+	requestTimeout             = 40 * time.Second
+	closeGracePeriod           = time.Second            // how long accepted links may still send their request after the listener is closed
+	unknownUpstreamWait        = 250 * time.Millisecond // how long to wait for an unknown upstream, because the requesting node may have a newer table
 )
 
 var errHandedOver = errors.New("the connection was handed over to a mirror's replication relay")
 
-// linkServer accepts the links of other proxies.
+// linkServer accepts the TLS connections (links) of other nodes' proxies.
 type linkServer struct {
 	f         *Forwarder
 	tls       *tls.Config
 	strangers *rate.Limiter
 	conns     sync.WaitGroup
 
-	mu      sync.Mutex         // guards what follows
-	waiting map[string][]*link // oldest first; by node id, by a member's host, or "" for strangers
-	seenAt  map[string]string  // by node id: the host from which it last came, which may be that of a NAT
-	proven  map[string]bool    // those hosts
+	mu      sync.Mutex         // guards the fields below
+	waiting map[string][]*link // links without a request yet, oldest first; keyed by node id, by a member's IP address, or by "" for unknown addresses
+	seenAt  map[string]string  // by node id: the IP address from which the node last connected, which may be a NAT's
+	proven  map[string]bool    // the set of the addresses in seenAt
 }
 
-// ServeLinks is like ServeFront, for the TCP port at which other nodes reach this one.
+// ServeLinks accepts connections from other nodes' proxies, and connects them to local instances. It returns and ends like ServeFront.
 func (f *Forwarder) ServeLinks(ctx context.Context, listener net.Listener) {
-	s := &linkServer{f: f, strangers: rate.NewLimiter(strangerRate, maxWaiting),
+	s := &linkServer{f: f, strangers: rate.NewLimiter(unknownSourceHandshakeRate, maxPendingLinks),
 		waiting: map[string][]*link{}, seenAt: map[string]string{}, proven: map[string]bool{},
-		tls: f.identity.config(func(node string) bool { return f.table.Load().member(node) })}
+		tls: f.identity.tlsConfig(func(node string) bool { return f.table.Load().isMember(node) })}
 	admitting, stop := context.WithCancel(ctx)
 	defer stop()
-	accept(ctx, listener, func(c net.Conn) {
-		source := s.sourceOf(c)
+	acceptLoop(ctx, listener, func(c net.Conn) {
+		source := s.knownSourceHost(c)
 		tcp, ok := c.(*net.TCPConn)
 		if !ok || source == "" && !s.strangers.Allow() {
 			f.counts.strangers.Add(1)
@@ -58,19 +58,19 @@ func (f *Forwarder) ServeLinks(ctx context.Context, listener net.Listener) {
 		}
 		l := f.newLink(tcp, tls.Server, s.tls)
 		s.conns.Go(func() {
-			if node, line, err := s.admit(admitting, l, source); err != nil {
+			if node, line, err := s.handshakeAndReadRequest(admitting, l, source); err != nil {
 				_ = l.Conn.Close()
 			} else {
-				f.answer(ctx, l, node, line, &s.conns)
+				f.serveLinkRequest(ctx, l, node, line, &s.conns)
 			}
 		})
 	})
-	defer time.AfterFunc(lastRequests, stop).Stop()
+	defer time.AfterFunc(closeGracePeriod, stop).Stop()
 	s.conns.Wait()
 }
 
-// sourceOf returns the host that a connection comes from, or "" if no member is known there.
-func (s *linkServer) sourceOf(c net.Conn) string {
+// knownSourceHost returns the IP address that a connection comes from, or "" if no cluster member is known at that address.
+func (s *linkServer) knownSourceHost(c net.Conn) string {
 	host := hostOf(c.RemoteAddr().String())
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -80,10 +80,11 @@ func (s *linkServer) sourceOf(c net.Conn) string {
 	return ""
 }
 
-// admit waits for the handshake and the request.
-func (s *linkServer) admit(ctx context.Context, l *link, source string) (node, line string, err error) {
+// handshakeAndReadRequest authenticates a link and returns its node and request line. A mirror's replication connection is handed to its relay
+// instead.
+func (s *linkServer) handshakeAndReadRequest(ctx context.Context, l *link, source string) (node, line string, err error) {
 	defer context.AfterFunc(ctx, l.Reset)()
-	leave := s.wait(source, l, 2*handshakeTimeout)
+	leave := s.trackPending(source, l, 2*handshakeTimeout)
 	if relay.Calls(l.records.TCPConn) {
 		defer leave()
 		return "", "", cmp.Or(relay.HandOver(s.f.cfg.Dir, l.records.TCPConn), errHandedOver)
@@ -94,22 +95,23 @@ func (s *linkServer) admit(ctx context.Context, l *link, source string) (node, l
 		s.f.cfg.Log.Debug("handshake refused", "from", l.RemoteAddr(), "err", err)
 		return "", "", err
 	}
-	node, host := nodeOf(l.tls.ConnectionState()), hostOf(l.RemoteAddr().String())
+	node, host := peerNodeID(l.tls.ConnectionState()), hostOf(l.RemoteAddr().String())
 	s.mu.Lock()
 	delete(s.proven, s.seenAt[node])
 	s.seenAt[node], s.proven[host] = host, true
 	s.mu.Unlock()
-	defer s.wait(node, l, requestTimeout)()
+	defer s.trackPending(node, l, requestTimeout)()
 	line, err = ReadLine(l)
 	return node, line, err
 }
 
-// wait puts a link in a queue. A full queue loses its oldest link, so silent ones cannot keep others out.
-func (s *linkServer) wait(queue string, l *link, timeout time.Duration) (leave func()) {
+// trackPending adds a link to a bounded queue of links without a request. A full queue resets its oldest link, so that silent links cannot lock
+// others out.
+func (s *linkServer) trackPending(queue string, l *link, timeout time.Duration) (leave func()) {
 	_ = l.SetDeadline(time.Now().Add(timeout))
 	var oldest *link
 	s.mu.Lock()
-	if s.waiting[queue] = append(s.waiting[queue], l); len(s.waiting[queue]) > maxWaiting {
+	if s.waiting[queue] = append(s.waiting[queue], l); len(s.waiting[queue]) > maxPendingLinks {
 		oldest, s.waiting[queue] = s.waiting[queue][0], s.waiting[queue][1:]
 	}
 	s.mu.Unlock()
@@ -125,8 +127,8 @@ func (s *linkServer) wait(queue string, l *link, timeout time.Duration) (leave f
 	}
 }
 
-// answer serves a link. open counts it until it has ended.
-func (f *Forwarder) answer(ctx context.Context, l *link, from, line string, open *sync.WaitGroup) {
+// serveLinkRequest serves the request of an authenticated link. open counts the connection until it ends.
+func (f *Forwarder) serveLinkRequest(ctx context.Context, l *link, from, line string, open *sync.WaitGroup) {
 	req, err := ParseRequest(line)
 	switch {
 	case err != nil:
@@ -144,17 +146,17 @@ func (f *Forwarder) answer(ctx context.Context, l *link, from, line string, open
 	}
 }
 
-// passToMesh is the agent's service to its own proxy.
+// passToMesh runs in the agent, and forwards a request of the local proxy to another node over the QUIC mesh.
 func (f *Forwarder) passToMesh(ctx context.Context, l *link, req Request) error {
-	release, err := f.takeSlot(req.Target)
+	release, err := f.acquireConnSlot(req.Target)
 	if err != nil {
 		return err
 	}
 	defer release()
 	stream, err := f.cfg.Mesh(ctx, req)
-	if !answered(err) {
+	if !nodeAnswered(err) {
 		f.cfg.Log.Debug("cannot forward a service's connection through the agents", "node", req.Node, "err", err)
-		return errNoWay
+		return errMeshUnreachable
 	}
 	if err == nil {
 		Agree(l)
@@ -163,40 +165,39 @@ func (f *Forwarder) passToMesh(ctx context.Context, l *link, req Request) error 
 	return err
 }
 
-// Receive connects another node to this node's own upstream of a route, and calls join, whose context ends if the other node is
-// removed, or this one is fenced. done must be called when the connection has ended.
-// Otherwise Receive returns why the request is refused.
+// Receive serves another node's request: it connects to the local instance and calls join, or returns why the request is refused. The context of join
+// ends if the other node is removed or this node is fenced. join must call done when the connection has ended.
 func (f *Forwarder) Receive(ctx context.Context, from string, req Request, join func(ctx context.Context, instance net.Conn, done func())) error {
-	if req.Question.From.IsValid() && f.table.Load().member(from) {
-		return f.answerQuestion(req.Question)
+	if req.Question.From.IsValid() && f.table.Load().isMember(from) {
+		return f.answerSenderQuestion(req.Question)
 	}
-	t := f.awaitTable(ctx, upstreamLag, func(t *table) bool {
-		_, ok := t.upstream(req.Target, t.Node)
+	t := f.awaitTable(ctx, unknownUpstreamWait, func(t *indexedTable) bool {
+		_, ok := t.upstreamOnNode(req.Target, t.Node)
 		ok = ok && t.Peers[from].MayUse(t.byTarget[req.Target].Route)
-		return (ok || req.isForSyncer()) && req.Node == t.Node && t.member(from)
+		return (ok || req.isForSyncer()) && req.Node == t.Node && t.isMember(from)
 	})
 	if t == nil {
 		return fmt.Errorf(noInstancePrefix+"%s/%s on this node serves port %q", req.Target.System, req.Target.Service, req.Target.Port)
 	}
-	u, _ := t.upstream(req.Target, t.Node)
+	u, _ := t.upstreamOnNode(req.Target, t.Node)
 	if u.LastResort && !req.Insist && len(t.byTarget[req.Target].Upstreams) > 1 {
 		return errLastResort
 	}
-	release, err := f.takeSlot(req.Target)
+	release, err := f.acquireConnSlot(req.Target)
 	if err != nil {
 		return err
 	}
 	if req.OwnClient {
 		req.clientTag = routing.NodeTag(from)
 	}
-	instance, err := f.dialOwn(ctx, u, req)
+	instance, err := f.dialLocal(ctx, u, req)
 	if err != nil {
 		release()
 		return err
 	}
 	f.counts.received.Add(1)
 	ctx, cancel := context.WithCancel(ctx)
-	unwatch := f.watch(func(t *table) bool { return !t.member(from) || t.cutOff(req.Target, t.Node) }, cancel)
+	unwatch := f.resetWhenForbidden(func(t *indexedTable) bool { return !t.isMember(from) || t.mustResetConns(req.Target, t.Node) }, cancel)
 	join(ctx, instance, func() { unwatch(); cancel(); release() })
 	return nil
 }

@@ -14,16 +14,16 @@ import (
 )
 
 const (
-	// senderPrefix begins the answer to a Request with a Question. That answer has the form of a refusal, because no connection follows.
-	senderPrefix  = "sender: "
-	senderTimeout = 5 * time.Second
+	// senderAnswerPrefix starts the answer to a Request with a Question. The answer is sent as a refusal, because no connection follows.
+	senderAnswerPrefix  = "sender: "
+	senderLookupTimeout = 5 * time.Second
 )
 
 var _ routing.Senders = (*Forwarder)(nil)
 
-// Sender implements routing.Senders. It asks the keeper of each node that has the connection's source address.
+// Sender implements routing.Senders. To learn who opened c, it asks the keeper (process supervisor) of each node that has c's source address.
 func (f *Forwarder) Sender(ctx context.Context, c routing.Connection) routing.Sender {
-	if local, _ := localsock.IsLocal(c.From.Addr()); local || c.From.Addr() == c.To.Addr() { // an address without a route is not local
+	if local, _ := localsock.IsLocal(c.From.Addr()); local || c.From.Addr() == c.To.Addr() { // on error local is false, which is right: an address without a route is not local
 		sender := handoff.AskSender(f.cfg.Dir, c)
 		if sender == routing.SenderAbsent {
 			return routing.SenderUnknown
@@ -34,7 +34,7 @@ func (f *Forwarder) Sender(ctx context.Context, c routing.Connection) routing.Se
 	if len(nodes) == 0 {
 		return routing.SenderMachine
 	}
-	ctx, cancel := context.WithTimeout(ctx, senderTimeout)
+	ctx, cancel := context.WithTimeout(ctx, senderLookupTimeout)
 	defer cancel()
 	sender := routing.SenderAbsent
 	for _, node := range nodes {
@@ -46,16 +46,16 @@ func (f *Forwarder) Sender(ctx context.Context, c routing.Connection) routing.Se
 			return answer
 		}
 	}
-	// No node has the socket. Either the client is another machine behind the same NAT, or it has already reset the connection.
-	if sender == routing.SenderAbsent && !c.Datagrams && hasEnded(c) {
+	// No node has the client's socket. Either the client is another machine behind the same NAT, or it has already reset the connection.
+	if sender == routing.SenderAbsent && !c.Datagrams && isConnectionClosed(c) {
 		return routing.SenderUnknown
 	}
 	return routing.SenderMachine
 }
 
-func hasEnded(c routing.Connection) bool {
+func isConnectionClosed(c routing.Connection) bool {
 	own, err := localsock.Find(localsock.TCP, c.To, c.From)
-	return err == nil && !own.Established // the listener is found in place of a connection that was reset
+	return err == nil && !own.Established // if the connection was reset, Find returns the listening socket instead
 }
 
 func (f *Forwarder) askSender(ctx context.Context, node string, c routing.Connection) routing.Sender {
@@ -65,26 +65,26 @@ func (f *Forwarder) askSender(ctx context.Context, node string, c routing.Connec
 		l.Reset()
 	}
 	refusal, refused := errors.AsType[Refusal](err)
-	if !refused || !answered(err) {
+	if !refused || !nodeAnswered(err) {
 		return routing.SenderUnknown
 	}
-	f.background(p.keepSpare)
-	if sender, ok := strings.CutPrefix(string(refusal), senderPrefix); ok {
+	f.goBackground(p.openSpareLink)
+	if sender, ok := strings.CutPrefix(string(refusal), senderAnswerPrefix); ok {
 		return routing.Sender(sender)
 	}
-	if strings.HasPrefix(string(refusal), noInstancePrefix) || refusal == ErrMalformed { // from an earlier release
+	if strings.HasPrefix(string(refusal), noInstancePrefix) || refusal == ErrMalformed { // the node runs an earlier release, which does not know this question
 		return routing.SenderMachine
 	}
 	return routing.SenderUnknown
 }
 
-// answerQuestion is the other end of askSender.
-func (f *Forwarder) answerQuestion(c routing.Connection) Refusal {
-	return Refusal(senderPrefix + handoff.AskSender(f.cfg.Dir, c))
+// answerSenderQuestion answers another node's askSender: it says who on this node opened c.
+func (f *Forwarder) answerSenderQuestion(c routing.Connection) Refusal {
+	return Refusal(senderAnswerPrefix + handoff.AskSender(f.cfg.Dir, c))
 }
 
-// nodesByAddress returns the ids of the other nodes at each of their addresses. It leaves out a node that is known to be
-// off, because other machines may share its address.
+// nodesByAddress maps each IP address to the ids of the other nodes that use it. It omits nodes that are known to be off, because other machines may
+// share their address.
 func nodesByAddress(t routing.Table) map[netip.Addr][]string {
 	nodes := map[netip.Addr][]string{}
 	for id, p := range t.Peers {

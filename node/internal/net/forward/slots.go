@@ -9,13 +9,14 @@ import (
 
 const (
 	maxConnections = 65536
-	// memoryPerConnection is how much of the machine's memory allows one. It takes about 25 kB, and a service gets half of all.
+	// One connection is allowed per memoryPerConnection bytes of the machine's memory. A connection takes about 25 kB, and one service may use half
+	// of the limit.
 	memoryPerConnection = 64 << 10
 )
 
-// affordable returns how many connections fit the memory and the limit of descriptors. Each takes two of those, and a third of all
-// are left to the ingress.
-func affordable() int {
+// defaultMaxConnections returns how many connections fit the machine's memory and file descriptor limit. Each takes two descriptors, and a third of
+// the descriptors is left for the ingress.
+func defaultMaxConnections() int {
 	most := min(capacity.Memory()/memoryPerConnection, maxConnections)
 	var limit syscall.Rlimit
 	if syscall.Getrlimit(syscall.RLIMIT_NOFILE, &limit) != nil {
@@ -24,16 +25,16 @@ func affordable() int {
 	return int(min(limit.Cur/3, uint64(most)))
 }
 
-// slots bounds the connections that a node forwards. A service may have as many as are still free, so the clients of one
-// cannot lock out those of another.
-type slots struct {
-	mu    sync.Mutex // guards what follows
+// connLimiter limits the connections that a node forwards. A service may hold only as many as are still free, so one service's clients cannot lock
+// out another's.
+type connLimiter struct {
+	mu    sync.Mutex // guards the fields below
 	free  int
-	taken map[[2]string]int // by system and service
+	taken map[[2]string]int // open connections, by system and service
 }
 
-// take reports whether a service gets a slot. If so, the caller must call release.
-func (s *slots) take(system, service string) (release func(), ok bool) {
+// tryAcquire reserves one connection for a service, and reports whether the limit allows it. If so, the caller must call release.
+func (s *connLimiter) tryAcquire(system, service string) (release func(), ok bool) {
 	key := [2]string{system, service}
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -52,7 +53,7 @@ func (s *slots) take(system, service string) (release func(), ok bool) {
 	}, true
 }
 
-func (s *slots) left() int {
+func (s *connLimiter) available() int {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	return s.free

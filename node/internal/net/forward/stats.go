@@ -5,42 +5,42 @@ import (
 	"sync/atomic"
 )
 
-// Stats has what a Forwarder does now, and its counts since it was made.
+// Stats has a Forwarder's current connection counts, and its counters since it was created.
 type Stats struct {
-	Open int `json:"open"` // connections and flows, without those of DialUpstream
-	Held int `json:"held"` // those of Open that have no upstream yet
+	Open int `json:"open"` // open connections and UDP flows, excluding those of DialUpstream
+	Held int `json:"held"` // the part of Open that still waits for an upstream
 
-	// Connections and flows that reached an instance, by way.
+	// Connections and flows that reached an instance, by the path that they took.
 	Local uint64 `json:"local"`
 	TCP   uint64 `json:"tcp"`
 	Mesh  uint64 `json:"mesh"`
 
-	Received  uint64 `json:"received"`   // from other nodes
-	Refused   uint64 `json:"refused"`    // no upstream took them
-	OverLimit uint64 `json:"over_limit"` // there were too many
-	Strangers uint64 `json:"strangers"`  // connections to the link port that proved no membership
-	Dropped   uint64 `json:"dropped"`    // datagrams
+	Received  uint64 `json:"received"`   // accepted from other nodes
+	Refused   uint64 `json:"refused"`    // clients that no upstream accepted
+	OverLimit uint64 `json:"over_limit"` // clients refused because of the connection limit
+	Strangers uint64 `json:"strangers"`  // connections to the link port that did not authenticate as a cluster member
+	Dropped   uint64 `json:"dropped"`    // dropped UDP datagrams
 
-	// Bytes on links, encrypted.
+	// Encrypted bytes exchanged with other nodes' proxies.
 	BytesSent     uint64 `json:"bytes_sent"`
 	BytesReceived uint64 `json:"bytes_received"`
 
-	// Blocked names the nodes that TCP did not reach when it was last tried.
+	// Blocked names the nodes that could not be reached by TCP at the last attempt.
 	Blocked []string `json:"blocked,omitempty"`
 }
 
-type counts struct {
+type trafficCounters struct {
 	held                                   atomic.Int64
 	local, tcp, mesh, received             atomic.Uint64
 	refused, overLimit, strangers, dropped atomic.Uint64
 	bytesSent, bytesReceived               atomic.Uint64
 }
 
-// Stats returns the present figures.
+// Stats returns the Forwarder's current counters.
 func (f *Forwarder) Stats() Stats {
 	c := &f.counts
 	s := Stats{
-		Open: f.cfg.MaxConnections - f.slots.left(), Held: int(c.held.Load()),
+		Open: f.cfg.MaxConnections - f.slots.available(), Held: int(c.held.Load()),
 		Local: c.local.Load(), TCP: c.tcp.Load(), Mesh: c.mesh.Load(), Received: c.received.Load(),
 		Refused: c.refused.Load(), OverLimit: c.overLimit.Load(), Strangers: c.strangers.Load(), Dropped: c.dropped.Load(),
 		BytesSent: c.bytesSent.Load(), BytesReceived: c.bytesReceived.Load(),

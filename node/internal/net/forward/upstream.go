@@ -21,64 +21,64 @@ import (
 )
 
 const (
-	holdFor         = time.Minute // as an address does
-	dialTimeout     = 5 * time.Second
-	lastResortAfter = 2 * time.Second // a healthy upstream that is merely slow has so long
-	firstPause      = 20 * time.Millisecond
-	lastPause       = time.Second
+	upstreamWaitTimeout = time.Minute // as long as the keeper holds a client at a service's address
+	dialTimeout         = 5 * time.Second
+	lastResortDelay     = 2 * time.Second // how long a slow but healthy upstream may take before a last-resort upstream is tried
+	minRetryDelay       = 20 * time.Millisecond
+	maxRetryDelay       = time.Second
 )
 
-var errLeftRoute = errors.New("the instance has just stopped receiving new connections")
+var errUpstreamRemoved = errors.New("the instance has just stopped receiving new connections")
 
-// outcome is the result of an attempt at an upstream.
-type outcome struct {
+// dialResult is the result of one attempt to connect to an upstream.
+type dialResult struct {
 	upstream routing.Upstream
 	stream   Stream
 	err      error
 }
 
-// search is the way of one client to an upstream.
-type search struct {
-	target    routing.Target
-	number    uint16 // see Request
-	confirm   bool   // the client waits for a line
-	impatient bool   // it does not wait for a running container to listen
-	datagrams bool
-	ownClient bool       // see Request
-	visitor   netip.Addr // see Request
-	shared    bool       // the client came through this node's address of the target, which must not lead it here again
+// upstreamSearch holds one client's requirements for an upstream, and which nodes have been tried.
+type upstreamSearch struct {
+	target             routing.Target
+	number             uint16 // see Request.Number
+	confirm            bool   // the client expects a confirmation line once an instance has accepted
+	failIfNotListening bool   // refuse the client at once if the container runs but does not listen
+	datagrams          bool
+	ownClient          bool       // see Request.OwnClient
+	visitor            netip.Addr // see Request.Visitor
+	shared             bool       // the client came through this node's shared port, so it must not be sent to that port again
 
-	pending, failed, declined map[string]bool // by node
+	pending, failed, declined map[string]bool // sets of node ids
 }
 
-// candidates returns the upstreams that a search has not tried in this round.
-func (f *Forwarder) candidates(t *table, r *route, s *search) (left []candidate) {
+// untriedUpstreams returns the route's upstreams that the search has not tried in this round, with their health.
+func (f *Forwarder) untriedUpstreams(t *indexedTable, r *route, s *upstreamSearch) (left []candidateUpstream) {
 	for _, u := range r.Upstreams {
 		if s.pending[u.Node] || s.failed[u.Node] || s.shared && r.Shared != 0 && u.Node == t.Node {
 			continue
 		}
-		c := candidate{u, f.peer(u.Node).reputation.standing()}
+		c := candidateUpstream{u, f.peer(u.Node).history.health()}
 		if c.LastResort = u.LastResort || s.declined[u.Node]; c.LastResort {
-			c.standing += lastResort
+			c.health += upstreamLastResort
 		}
 		if t.Peers[u.Node].Down {
-			c.standing++
+			c.health++
 		}
 		left = append(left, c)
 	}
 	return left
 }
 
-// connect finds an upstream that takes a client, and waits for one if the route expects it. Attempts overlap, so a silent node
+// connect finds an upstream that accepts a client, and waits if the route expects an instance to appear. Attempts overlap, so an unresponsive node
 // delays a client only briefly.
-func (f *Forwarder) connect(ctx context.Context, s search) outcome {
+func (f *Forwarder) connect(ctx context.Context, s upstreamSearch) dialResult {
 	f.counts.held.Add(1)
 	defer f.counts.held.Add(-1)
-	ctx, cancel := context.WithTimeout(ctx, holdFor)
+	ctx, cancel := context.WithTimeout(ctx, upstreamWaitTimeout)
 	defer cancel()
 	s.pending, s.failed, s.declined = map[string]bool{}, map[string]bool{}, map[string]bool{}
-	results, pause := make(chan outcome), wait.Backoff{First: firstPause, Most: lastPause}
-	last := outcome{err: fmt.Errorf("%s is active nowhere", s.target.Service)}
+	results, pause := make(chan dialResult), wait.Backoff{First: minRetryDelay, Most: maxRetryDelay}
+	last := dialResult{err: fmt.Errorf("%s is active nowhere", s.target.Service)}
 	var patientUntil time.Time
 	for {
 		t := f.table.Load()
@@ -86,30 +86,30 @@ func (f *Forwarder) connect(ctx context.Context, s search) outcome {
 		if r == nil {
 			return last
 		}
-		var trying *reputation
+		var trying *dialHistory
 		var replaced <-chan struct{}
 		var delay time.Duration
-		if left := f.candidates(t, r, &s); len(left) == 0 {
-			if len(s.pending) == 0 && (!r.Expected || s.impatient && errors.Is(last.err, errNotListening) || t.Refuses(r.Route)) {
+		if left := f.untriedUpstreams(t, r, &s); len(left) == 0 {
+			if len(s.pending) == 0 && (!r.Expected || s.failIfNotListening && errors.Is(last.err, errNotListening) || t.Refuses(r.Route)) {
 				return last
 			}
 			delay, replaced = pause.Next(), t.replaced
-		} else if next := choose(left, r.turn.Add(1)); next.LastResort && len(s.pending) > 0 && time.Now().Before(patientUntil) {
+		} else if next := chooseUpstream(left, r.turn.Add(1)); next.LastResort && len(s.pending) > 0 && time.Now().Before(patientUntil) {
 			delay = time.Until(patientUntil)
 		} else {
 			if !next.LastResort {
-				patientUntil = time.Now().Add(lastResortAfter)
+				patientUntil = time.Now().Add(lastResortDelay)
 			}
-			trying = &f.peer(next.Node).reputation
-			s.pending[next.Node], delay = true, trying.stagger()
-			f.attempt(ctx, Request{Target: s.target, Number: s.number, Datagrams: s.datagrams, OwnClient: s.ownClient, Visitor: s.visitor}, next.Upstream, results)
+			trying = &f.peer(next.Node).history
+			s.pending[next.Node], delay = true, trying.hedgeDelay()
+			f.startDial(ctx, Request{Target: s.target, Number: s.number, Datagrams: s.datagrams, OwnClient: s.ownClient, Visitor: s.visitor}, next.Upstream, results)
 		}
 		select {
 		case last = <-results:
 			if last.err == nil {
 				return last
 			}
-			s.note(last)
+			s.recordFailure(last)
 			continue
 		case <-time.After(delay):
 		case <-replaced:
@@ -117,15 +117,15 @@ func (f *Forwarder) connect(ctx context.Context, s search) outcome {
 			return last
 		}
 		if trying != nil {
-			trying.suspect(overdue)
-		} else if replaced != nil && r.Expected { // the next round
+			trying.recordFailure(upstreamSlow)
+		} else if replaced != nil && r.Expected { // start a new round, in which all upstreams are tried again
 			clear(s.failed)
 		}
 	}
 }
 
-// note records an attempt that has failed.
-func (s *search) note(o outcome) {
+// recordFailure notes a failed attempt. A node that declined because its instance is a last resort gets a second try.
+func (s *upstreamSearch) recordFailure(o dialResult) {
 	node := o.upstream.Node
 	delete(s.pending, node)
 	if errors.Is(o.err, errLastResort) && !s.declined[node] {
@@ -135,12 +135,13 @@ func (s *search) note(o outcome) {
 	}
 }
 
-// attempt tries an upstream in the background. It goes on when ctx ends, so that later clients profit from what it learns.
-func (f *Forwarder) attempt(ctx context.Context, req Request, u routing.Upstream, results chan<- outcome) {
+// startDial tries an upstream in the background. The attempt continues after ctx ends, so that later clients benefit from what it learns about the
+// node.
+func (f *Forwarder) startDial(ctx context.Context, req Request, u routing.Upstream, results chan<- dialResult) {
 	req.Node, req.Insist = u.Node, u.LastResort
-	f.background(func() {
-		o := outcome{upstream: u}
-		o.stream, o.err = f.reach(u, req)
+	f.goBackground(func() {
+		o := dialResult{upstream: u}
+		o.stream, o.err = f.connectToUpstream(u, req)
 		select {
 		case results <- o:
 		case <-ctx.Done():
@@ -151,12 +152,12 @@ func (f *Forwarder) attempt(ctx context.Context, req Request, u routing.Upstream
 	})
 }
 
-func (f *Forwarder) reach(u routing.Upstream, req Request) (stream Stream, err error) {
+func (f *Forwarder) connectToUpstream(u routing.Upstream, req Request) (stream Stream, err error) {
 	p, began := f.peer(u.Node), time.Now()
 	switch {
 	case u.Node == f.table.Load().Node:
 		var c net.Conn
-		if c, err = f.dialOwn(f.life, u, req); err != nil {
+		if c, err = f.dialLocal(f.life, u, req); err != nil {
 			return nil, err
 		}
 		f.counts.local.Add(1)
@@ -166,14 +167,14 @@ func (f *Forwarder) reach(u routing.Upstream, req Request) (stream Stream, err e
 	default:
 		var l *link
 		if l, err = p.open(f.life, req); err == nil && req.Datagrams {
-			l.expectAcks(flowAckTimeout)
+			l.setAckTimeout(flowAckTimeout)
 		}
 		stream = Plain{l}
 	}
-	if answered(err) {
-		p.reputation.answered(time.Since(began))
+	if nodeAnswered(err) {
+		p.history.recordAnswer(time.Since(began))
 	} else {
-		p.reputation.suspect(unreachable)
+		p.history.recordFailure(upstreamUnreachable)
 	}
 	if err != nil {
 		return nil, fmt.Errorf("node %.8s: %w", u.Node, err)
@@ -181,21 +182,21 @@ func (f *Forwarder) reach(u routing.Upstream, req Request) (stream Stream, err e
 	return stream, nil
 }
 
-// DialUpstream implements routing.Dialer. Another node declines if it knows its instance to be ill, unless u is a LastResort.
-// It gives up on an upstream that leaves the table: its node may answer after a partition, when its instance has been taken over.
+// DialUpstream implements routing.Dialer. Another node declines if it knows that its instance is unhealthy, unless u.LastResort is set. The dial is
+// abandoned if the upstream leaves the table, because its node may answer after a partition, when the service has already failed over.
 func (f *Forwarder) DialUpstream(ctx context.Context, target routing.Target, u routing.Upstream) (net.Conn, error) {
 	if f.cfg.Mesh != nil {
 		return nil, errors.ErrUnsupported
 	}
 	ctx, giveUp := context.WithCancelCause(ctx)
 	defer giveUp(nil)
-	_, offered := f.table.Load().upstream(target, u.Node)
-	defer f.watch(func(t *table) bool {
-		_, stays := t.upstream(target, u.Node)
-		return offered && !stays || t.cutOff(target, u.Node)
-	}, func() { giveUp(errLeftRoute) })()
-	results := make(chan outcome)
-	f.attempt(ctx, Request{Target: target, Number: u.Number, Sibling: u.Sibling, MustListen: u.MustListen}, u, results)
+	_, offered := f.table.Load().upstreamOnNode(target, u.Node)
+	defer f.resetWhenForbidden(func(t *indexedTable) bool {
+		_, stays := t.upstreamOnNode(target, u.Node)
+		return offered && !stays || t.mustResetConns(target, u.Node)
+	}, func() { giveUp(errUpstreamRemoved) })()
+	results := make(chan dialResult)
+	f.startDial(ctx, Request{Target: target, Number: u.Number, Sibling: u.Sibling, MustListen: u.MustListen}, u, results)
 	select {
 	case <-ctx.Done():
 		return nil, context.Cause(ctx)
@@ -205,43 +206,45 @@ func (f *Forwarder) DialUpstream(ctx context.Context, target routing.Target, u r
 		}
 		c := o.stream.(Plain).Conn
 		if l, ok := c.(*link); ok {
-			disproved := f.table.Load().dead(target, u.Node) // the node has just answered; without an agent the table does not learn that
-			l.onClose.Store(new(f.watch(func(t *table) bool { return t.cutOff(target, u.Node) || !disproved && t.dead(target, u.Node) }, l.Reset)))
+			disproved := f.table.Load().isPresumedDead(target, u.Node) // the node has just answered, so the table is wrong; it may stay wrong while no agent runs
+			l.onClose.Store(new(f.resetWhenForbidden(func(t *indexedTable) bool {
+				return t.mustResetConns(target, u.Node) || !disproved && t.isPresumedDead(target, u.Node)
+			}, l.Reset)))
 		}
 		return c, nil
 	}
 }
 
-// dialOwn connects to this node's upstream, and checks afterwards that the table still offers it. The agent takes an instance from its
-// address only once the table has dropped it, so the connection is not one that the address holds in vain.
-func (f *Forwarder) dialOwn(ctx context.Context, u routing.Upstream, req Request) (net.Conn, error) {
+// dialLocal connects to this node's own upstream, and then checks that the table still lists it. The agent removes an instance from its address only
+// after the table has dropped it, so the connection cannot be left waiting at an address without an instance.
+func (f *Forwarder) dialLocal(ctx context.Context, u routing.Upstream, req Request) (net.Conn, error) {
 	if req.isForSyncer() {
 		return syncer.Dial(f.cfg.Dir, req.Target.System)
 	}
 	if req.Target.Port == routing.AnyPort {
-		return f.enter(req)
+		return f.dialContainerPort(req)
 	}
 	if req.MustListen && handoff.Holds(f.cfg.Dir, u.Address) {
-		return nil, errWouldHold
+		return nil, errNoInstanceListening
 	}
 	c, err := f.dialAddress(ctx, u.Address, req)
 	if err != nil {
 		return nil, err
 	}
-	if now, ok := f.table.Load().upstream(req.Target, u.Node); !ok || now.LastResort && !u.LastResort && !req.Insist {
+	if now, ok := f.table.Load().upstreamOnNode(req.Target, u.Node); !ok || now.LastResort && !u.LastResort && !req.Insist {
 		c.Close()
-		return nil, errLeftRoute
+		return nil, errUpstreamRemoved
 	}
 	return c, nil
 }
 
-// dialAddress has the keeper connect if the client wants one of several instances, or is a visitor to be shown. If it cannot,
-// the address holds the client or chooses for it.
+// dialAddress connects to a local service address. The keeper connects instead if a particular instance is wanted, or if the instance must see the
+// client's IP address. If the keeper cannot, a plain dial is the fallback.
 func (f *Forwarder) dialAddress(ctx context.Context, address string, req Request) (net.Conn, error) {
 	if (req.Sibling != 0 || req.Visitor.IsValid()) && !req.Datagrams {
 		entry := handoff.Entry{Address: address, Index: req.Sibling.Index(), Visitor: req.Visitor}
 		if req.Sibling == 0 {
-			entry.Index = rand.Int() // any
+			entry.Index = rand.Int() // any instance will do
 		}
 		if c, err := handoff.Enter(f.cfg.Dir, entry); err == nil {
 			return c, nil
@@ -250,12 +253,12 @@ func (f *Forwarder) dialAddress(ctx context.Context, address string, req Request
 	return dialInstance(ctx, address, req)
 }
 
-// dialInstance connects to an address of this node, from that address's host. Servers may trust 127.0.0.1, which the kernel would
-// choose for any loopback address. For all others it chooses the host by itself.
+// dialInstance connects to an address of this node, with that address's IP as the source. For a loopback address the kernel would otherwise use
+// 127.0.0.1, which servers may trust.
 func dialInstance(ctx context.Context, address string, req Request) (net.Conn, error) {
 	ctx, cancel := context.WithTimeout(ctx, dialTimeout)
 	defer cancel()
-	dialer := net.Dialer{KeepAliveConfig: keepAlive}
+	dialer := net.Dialer{KeepAliveConfig: linkKeepAlive}
 	if to, err := netip.ParseAddrPort(address); err == nil && to.Addr().IsLoopback() {
 		dialer.LocalAddr = &net.TCPAddr{IP: to.Addr().AsSlice()}
 		if req.Datagrams {
@@ -264,9 +267,9 @@ func dialInstance(ctx context.Context, address string, req Request) (net.Conn, e
 	}
 	dialer.Control = func(_, _ string, c syscall.RawConn) error {
 		if dialer.LocalAddr != nil {
-			setOption(c, unix.IPPROTO_IP, unix.IP_BIND_ADDRESS_NO_PORT, 1) // else all destinations share one range of ports
+			trySetSockopt(c, unix.IPPROTO_IP, unix.IP_BIND_ADDRESS_NO_PORT, 1) // otherwise all destinations would share one range of source ports
 		}
-		setOption(c, unix.SOL_SOCKET, unix.SO_PRIORITY, int(cmp.Or(req.clientTag, routing.OwnTag)))
+		trySetSockopt(c, unix.SOL_SOCKET, unix.SO_PRIORITY, int(cmp.Or(req.clientTag, routing.OwnTag)))
 		return nil
 	}
 	if !req.Datagrams {
@@ -276,5 +279,5 @@ func dialInstance(ctx context.Context, address string, req Request) (net.Conn, e
 	if err != nil {
 		return nil, err
 	}
-	return frameSocket(c.(*net.UDPConn)), nil
+	return newDatagramStream(c.(*net.UDPConn)), nil
 }

@@ -24,52 +24,52 @@ import (
 //
 // Nothing follows a request before its answer. With udp, each datagram is preceded by its length in two bytes, big-endian.
 
-// MaxLine is the greatest length of a request or an answer, with its end.
+// MaxLine is the maximum length in bytes of a request or answer line, including the newline.
 const MaxLine = 512
 
-// Request asks a node for a connection to its own upstream of a target.
+// Request asks a node for a connection to its local instance of a target.
 type Request struct {
 	Target     routing.Target
-	Node       string // the id of the node that is asked
-	Number     uint16 // the port, if that of Target is routing.AnyPort
+	Node       string // id of the node that receives the request
+	Number     uint16 // the port number, used if Target.Port is routing.AnyPort
 	Sibling    routing.Sibling
 	Datagrams  bool
-	Insist     bool       // the sender has nothing better, so an upstream of last resort will do
-	MustListen bool       // see routing.Upstream
-	OwnClient  bool       // the client is on the sender's machine, and no stranger at a shared port or an ingress
-	Visitor    netip.Addr // of a stranger, if the instance is to see it
-	// Question replaces Target. It asks for no connection, but for the sender of this one.
+	Insist     bool       // the sender has no better upstream, so it accepts an instance of last resort
+	MustListen bool       // see routing.Upstream.MustListen
+	OwnClient  bool       // the client runs on the sending node; it did not come from outside through a shared port or an ingress
+	Visitor    netip.Addr // the outside client's IP address, if the instance should see it as the source
+	// Question, if set, replaces Target: the request opens no connection, but asks who opened the given connection.
 	Question routing.Connection
 
-	clientTag uint32 // set by the receiver: see routing.NodeTag
+	clientTag uint32 // set by the receiving node; see routing.NodeTag
 }
 
 func (r Request) isForSyncer() bool { return r.Target == routing.SyncTarget(r.Target.System) }
 
-// Refusal is the reason in an answer. The texts of its constants are part of the protocol.
+// Refusal is the reason why a node rejected a Request. The texts of the constants below are part of the wire protocol.
 type Refusal string
 
 const (
-	// ErrMalformed answers a request that cannot be read.
-	ErrMalformed    Refusal = "the request for a port is malformed"
-	errLastResort   Refusal = "the instance is ill, on trial or leaving"
-	errNotListening Refusal = "the container does not listen on this port"
-	errWouldHold    Refusal = "no instance listens behind the address"
-	errNoWay        Refusal = "the mesh does not reach the node"
+	// ErrMalformed is the answer to a request that cannot be parsed.
+	ErrMalformed           Refusal = "the request for a port is malformed"
+	errLastResort          Refusal = "the instance is ill, on trial or leaving"
+	errNotListening        Refusal = "the container does not listen on this port"
+	errNoInstanceListening Refusal = "no instance listens behind the address"
+	errMeshUnreachable     Refusal = "the mesh does not reach the node"
 )
 
-// noInstancePrefix begins the refusal of a request for a route that the node does not serve.
+// noInstancePrefix starts the refusal of a request for a route that the node does not serve.
 const noInstancePrefix = "no instance of "
 
 func (r Refusal) Error() string { return string(r) }
 
-// answered reports whether the outcome of a request came from the node that was asked.
-func answered(err error) bool {
+// nodeAnswered reports whether a request reached the other node: err is nil, or is a refusal from that node.
+func nodeAnswered(err error) bool {
 	refusal, ok := errors.AsType[Refusal](err)
-	return err == nil || ok && refusal != errNoWay
+	return err == nil || ok && refusal != errMeshUnreachable
 }
 
-// String returns the request's line, which has neither a space nor a slash.
+// String encodes the request as one line, which contains no space and no slash.
 func (r Request) String() string {
 	v := url.Values{"node": {r.Node}, "system": {r.Target.System}, "service": {r.Target.Service}, "port": {r.Target.Port}}
 	for key, set := range map[string]bool{"pinned": r.Target.Node != "", "udp": r.Datagrams || r.Question.Datagrams, "insist": r.Insist, "listen": r.MustListen, "own": r.OwnClient} {
@@ -93,7 +93,7 @@ func (r Request) String() string {
 	return v.Encode()
 }
 
-// ParseRequest is the inverse of String.
+// ParseRequest decodes a line that Request.String has encoded.
 func ParseRequest(line string) (Request, error) {
 	v, err := url.ParseQuery(line)
 	r := Request{Target: routing.Target{System: v.Get("system"), Service: v.Get("service"), Port: v.Get("port")},
@@ -107,9 +107,9 @@ func ParseRequest(line string) (Request, error) {
 	if sibling, err := strconv.ParseUint(v.Get("sibling"), 10, 16); err == nil {
 		r.Sibling = routing.Sibling(sibling)
 	}
-	r.Visitor, _ = netip.ParseAddr(v.Get("visitor")) // most have none
+	r.Visitor, _ = netip.ParseAddr(v.Get("visitor")) // most requests have no such key
 	if from, err := netip.ParseAddrPort(v.Get("from")); err == nil {
-		to, _ := netip.ParseAddrPort(v.Get("to")) // the source port is enough for an answer
+		to, _ := netip.ParseAddrPort(v.Get("to")) // if "to" is invalid, the source port alone is enough to answer
 		r.Question = routing.Connection{From: from, To: to, Datagrams: r.Datagrams}
 	}
 	if v.Has("pinned") {
@@ -118,7 +118,7 @@ func ParseRequest(line string) (Request, error) {
 	return r, nil
 }
 
-// ReadLine reads up to the end of a line and not a byte further.
+// ReadLine reads one line. It reads byte by byte, so that it consumes nothing after the newline.
 func ReadLine(r io.Reader) (string, error) {
 	var line []byte
 	for b := make([]byte, 1); len(line) < MaxLine; {
@@ -133,7 +133,7 @@ func ReadLine(r io.Reader) (string, error) {
 	return "", fmt.Errorf("a line from another node is longer than %d bytes", MaxLine)
 }
 
-// Ask sends a request and waits for the answer.
+// Ask sends a request line and waits for the answer. It returns a Refusal if the other node rejects the request.
 func Ask(c net.Conn, line string) error {
 	if _, err := io.WriteString(c, line+"\n"); err != nil {
 		return err
@@ -145,13 +145,13 @@ func Ask(c net.Conn, line string) error {
 	return Refusal(strings.ToValidUTF8(strings.TrimPrefix(answer, "-"), "?"))
 }
 
-// Agree answers a request. If c is broken, its next reader finds that out.
+// Agree tells the other end that its request is accepted. A write error is ignored, because the next read of c fails too.
 func Agree(c net.Conn) {
 	_ = c.SetDeadline(time.Time{})
 	_, _ = io.WriteString(c, "+\n")
 }
 
-// Refuse answers with a reason, and closes c.
+// Refuse tells the other end why its request is rejected, and closes c.
 func Refuse(c net.Conn, reason error) {
 	if refusal, ok := errors.AsType[Refusal](reason); ok {
 		reason = refusal

@@ -55,7 +55,7 @@ func newNode(t testing.TB) *node {
 func startNode(t testing.TB, id string, cfg Config) *node {
 	n := &node{Forwarder: must(New(cfg)), t: t, id: id, front: listen(t, webRoute.Front().String()), links: listen(t, "127.0.0.1")}
 	n.address, n.datagrams = n.links.Addr().String(), must(net.ListenUDP("udp4", &net.UDPAddr{IP: webRoute.Front().AsSlice()}))
-	setOption(must(n.datagrams.SyscallConn()), syscall.IPPROTO_IP, syscall.IP_PKTINFO, 1) // as the keeper does
+	trySetSockopt(must(n.datagrams.SyscallConn()), syscall.IPPROTO_IP, syscall.IP_PKTINFO, 1) // as the keeper does
 	var work sync.WaitGroup
 	work.Go(func() { n.ServeFront(t.Context(), n.front) })
 	work.Go(func() { n.ServeLinks(t.Context(), n.links) })
@@ -98,7 +98,7 @@ func to(upstreams ...routing.Upstream) routing.Route { return routing.Route{Upst
 // runs starts an instance.
 func (n *node) runs(serve func(*net.TCPConn)) routing.Upstream {
 	l := listen(n.t, "127.0.0.2")
-	go accept(n.t.Context(), l, func(c net.Conn) { go func() { defer c.Close(); serve(c.(*net.TCPConn)) }() })
+	go acceptLoop(n.t.Context(), l, func(c net.Conn) { go func() { defer c.Close(); serve(c.(*net.TCPConn)) }() })
 	return upstreamAt(n, l)
 }
 
@@ -108,7 +108,7 @@ func upstreamAt(n *node, l net.Listener) routing.Upstream {
 
 // greets speaks first, and then echoes.
 func greets(name string) func(*net.TCPConn) {
-	return func(c *net.TCPConn) { fmt.Fprintln(c, name); pump(c, c) }
+	return func(c *net.TCPConn) { fmt.Fprintln(c, name); copyFromSocket(c, c) }
 }
 
 func dial(t testing.TB, address string) *net.TCPConn {
@@ -168,7 +168,7 @@ func isReset(t *testing.T, c net.Conn, lastWords string) {
 // closedAddress resets every connection.
 func closedAddress(t testing.TB) string {
 	l := listen(t, "127.0.0.1")
-	go accept(t.Context(), l, func(c net.Conn) { Plain{c}.Reset() })
+	go acceptLoop(t.Context(), l, func(c net.Conn) { Plain{c}.Reset() })
 	return l.Addr().String()
 }
 

@@ -12,35 +12,35 @@ import (
 	"github.com/isonomia-mesh/isonomia/model/state"
 )
 
-// instanceID names an instance in a cookie: the same on all nodes, and for its successors in the same place. It is never an
-// address, so a visitor can choose only among the instances of the route.
+// instanceID identifies a service instance in an affinity cookie. It is the same on all nodes, and for an instance that replaces this one in place.
+// It is a hash and not an address, so a client can select only among the route's instances.
 type instanceID uint64
 
-const cookieBase = 36
+const cookieValueRadix = 36
 
 func hashOf(parts ...any) uint64 {
 	sum := sha256.Sum256(fmt.Appendln(nil, parts...))
 	return binary.BigEndian.Uint64(sum[:])
 }
 
-func idOf(node string, sibling routing.Sibling) instanceID {
+func instanceIDOf(node string, sibling routing.Sibling) instanceID {
 	return instanceID(hashOf(node, max(0, sibling.Index())))
 }
 
-// cookieName differs between services, so that the paths of a host do not overwrite each other's choice.
-func cookieName(t routing.Target) string {
+// affinityCookieName differs between services, so that the services behind different paths of a host do not overwrite each other's cookie.
+func affinityCookieName(t routing.Target) string {
 	return fmt.Sprintf("isonomia-%08x", uint32(hashOf(t.System, t.Service)))
 }
 
-// chooseBackend sets the service that a search is for. With affinity a visitor keeps that too, while it runs.
-func (x *exchange) chooseBackend(r *rule, s *search) {
+// chooseBackend picks which of the rule's services gets the request. With session affinity, a client keeps the same service as long as it runs.
+func (x *exchange) chooseBackend(r *pathRule, s *upstreamSelection) {
 	dialer := x.server.balancer.dialer
 	s.affinity, s.target, s.pinned = r.Affinity, routing.Target{}, 0
 	switch r.Affinity {
 	case state.AffinityCookie:
 		s.target, s.pinned = backendByCookie(r.liveBackends(dialer), x.request)
 	case state.AffinityAddress:
-		s.target = backendByHash(r.liveBackends(dialer), hashOf(subscriber(s.client)))
+		s.target = backendByHash(r.liveBackends(dialer), hashOf(clientKey(s.client)))
 	}
 	if s.target.Service == "" {
 		s.target = r.nextBackend(dialer)
@@ -48,14 +48,14 @@ func (x *exchange) chooseBackend(r *rule, s *search) {
 	x.entry.Service = s.target.Service
 }
 
-func (r *rule) liveBackends(dialer routing.Dialer) []routing.Backend {
+func (r *pathRule) liveBackends(dialer routing.Dialer) []routing.Backend {
 	return slices.DeleteFunc(slices.Clone(r.Backends), func(b routing.Backend) bool { return isStopped(dialer, b.Target) })
 }
 
 func backendByCookie(backends []routing.Backend, r *http.Request) (routing.Target, instanceID) {
 	for _, b := range backends {
-		if cookie, err := r.Cookie(cookieName(b.Target)); err == nil {
-			id, _ := strconv.ParseUint(cookie.Value, cookieBase, 64) // a damaged one names no instance
+		if cookie, err := r.Cookie(affinityCookieName(b.Target)); err == nil {
+			id, _ := strconv.ParseUint(cookie.Value, cookieValueRadix, 64) // a malformed cookie simply matches no instance
 			return b.Target, instanceID(id)
 		}
 	}
@@ -75,33 +75,33 @@ func backendByHash(backends []routing.Backend, hash uint64) routing.Target {
 	return routing.Target{}
 }
 
-// preference orders instances for a visitor with affinity; the lowest is the best. Rendezvous hashing moves only the visitors of an
-// instance that goes, and all their requests to the same one. A new visitor with cookies goes by otherwise.
-func (s *search) preference(u routing.Upstream, otherwise int) int {
+// affinityRank ranks an instance for a client with session affinity; the lowest is the best. With rendezvous hashing, only the clients of a removed
+// instance move, and each always to the same instance. For a client without a cookie yet, it returns otherwise.
+func (s *upstreamSelection) affinityRank(u routing.Upstream, otherwise int) int {
 	const toInt32 = 33
-	switch id := idOf(u.Node, u.Sibling); {
+	switch id := instanceIDOf(u.Node, u.Sibling); {
 	case s.affinity == state.AffinityAddress:
-		return int(hashOf(subscriber(s.client), id) >> toInt32)
+		return int(hashOf(clientKey(s.client), id) >> toInt32)
 	case s.pinned == id:
 		return -1
 	case s.pinned != 0:
-		return int(hashOf(subscriber(s.client), s.pinned, id) >> toInt32)
+		return int(hashOf(clientKey(s.client), s.pinned, id) >> toInt32)
 	}
 	return otherwise
 }
 
-// rememberInstance sets the cookie only when it changes, since caches do not store a response that has one.
-func (x *exchange) rememberInstance(s *search) {
+// setAffinityCookie sets the cookie only when the instance has changed, because caches do not store a response that sets a cookie.
+func (x *exchange) setAffinityCookie(s *upstreamSelection) {
 	if s.affinity != state.AffinityCookie {
 		return
 	}
 	p := x.upstream.Load().pool
-	id := idOf(p.node, p.sibling)
+	id := instanceIDOf(p.node, p.sibling)
 	if id == s.pinned {
 		return
 	}
-	cookie := http.Cookie{Name: cookieName(s.target), Value: strconv.FormatUint(uint64(id), cookieBase), Path: "/", HttpOnly: true, SameSite: http.SameSiteLaxMode}
-	if x.client.https { // it grants nothing, and a page of another site may poll this one
+	cookie := http.Cookie{Name: affinityCookieName(s.target), Value: strconv.FormatUint(uint64(id), cookieValueRadix), Path: "/", HttpOnly: true, SameSite: http.SameSiteLaxMode}
+	if x.client.https { // SameSite=None is safe because the cookie grants no access, and needed because another site's page may poll this site
 		cookie.Secure, cookie.SameSite = true, http.SameSiteNoneMode
 	}
 	x.cookies = append(x.cookies, cookie.String())

@@ -15,79 +15,79 @@ import (
 
 const (
 	maxAttempts = 3
-	// crashShows is how long a program that dies takes to close its listener, after its connections.
-	crashShows = 50 * time.Millisecond
+	// crashDetectionDelay is how long a crashing program may keep its listener open after it has closed its connections.
+	crashDetectionDelay = 50 * time.Millisecond
 )
 
-// attempt is one request's use of a connection.
-type attempt struct {
+// upstreamAttempt is one try at sending a request over a connection to an instance.
+type upstreamAttempt struct {
 	*upstreamConn
 	reused      bool
-	releaseSlot func() // of max_requests; nil without a limit
+	releaseSlot func() // frees the request's slot under max_requests; nil without that limit
 }
 
-func (a *attempt) freeSlot() {
+func (a *upstreamAttempt) freeSlot() {
 	if a.releaseSlot != nil {
 		a.releaseSlot()
 	}
 }
 
-// breakage is what is known about an attempt that got no response.
-type breakage struct {
-	unsent      bool  // no byte of the request has left
-	repeatable  bool  // the request changes nothing, and has no body
-	socketErr   error // nil if the connection has not ended
-	replaced    bool  // the instance had left the route, as before a planned stop
-	crossed     bool  // a used connection ended so soon that the server may have closed it as idle
-	resetBefore bool  // an earlier attempt was reset
+// attemptFailure describes an attempt that got no response, for deciding whether a retry is safe.
+type attemptFailure struct {
+	unsent         bool  // no byte of the request was sent
+	repeatable     bool  // the request has a safe method (such as GET) and no body
+	socketErr      error // nil if the connection has not ended
+	replaced       bool  // the instance had been removed from the route, as happens before a planned stop
+	racedIdleClose bool  // a reused connection ended so quickly that the server may have just closed it for being idle
+	resetBefore    bool  // an earlier attempt of this request got a TCP reset
 }
 
-// repetition says whether a request is sent again.
-type repetition int
+// retryPolicy says whether, and to which instance, a failed request is sent again.
+type retryPolicy int
 
 const (
-	never   repetition = iota
-	ifAlive            // to the same instance, if that still listens
-	anywhere
+	retryNever        retryPolicy = iota
+	retrySameInstance             // only to the same instance, and only if it still listens
+	retryAnyInstance
 )
 
-func (b breakage) wasReset() bool {
+func (b attemptFailure) wasReset() bool {
 	return errors.Is(b.socketErr, syscall.ECONNRESET) || errors.Is(b.socketErr, syscall.EPIPE)
 }
 
-// repetition spares the instances a request that may have killed one. When a program ends, the kernel closes the connections
-// whose requests it has read, and resets the others. Relays and links keep that difference.
-func (b breakage) repetition() repetition {
+// retryPolicy avoids retrying a request that may have crashed an instance. When a program exits, the kernel closes the connections whose requests it
+// has read, and resets the others. Connections relayed between nodes preserve that difference.
+func (b attemptFailure) retryPolicy() retryPolicy {
 	closedByInstance := b.socketErr == nil || errors.Is(b.socketErr, io.EOF) || errors.Is(b.socketErr, io.ErrUnexpectedEOF)
 	switch {
 	case b.unsent:
-		return anywhere
+		return retryAnyInstance
 	case !b.repeatable:
-		return never
+		return retryNever
 	case b.replaced:
-		return anywhere
-	case b.wasReset() && b.resetBefore: // a few programs reset what they have read
-		return never
-	case !closedByInstance: // the request was unread, or the node is lost
-		return anywhere
-	case b.crossed:
-		return ifAlive
+		return retryAnyInstance
+	case b.wasReset() && b.resetBefore: // a few programs reset a connection even after reading the request, so stop at the second reset
+		return retryNever
+	case !closedByInstance: // the instance never read the request, or its node is unreachable
+		return retryAnyInstance
+	case b.racedIdleClose:
+		return retrySameInstance
 	}
-	return never
+	return retryNever
 }
 
-// send sends a request to an instance. It tries again only if that cannot do any harm twice.
-func (x *exchange) send(r *http.Request, s *search, connect func(context.Context, *search) (*attempt, error)) (*http.Response, error) {
-	if s.outside != "" && !countHop(r.Header) {
+// sendWithRetries sends a request to an instance. It retries only if processing the request twice can do no harm.
+func (x *exchange) sendWithRetries(r *http.Request, s *upstreamSelection, connect func(context.Context, *upstreamSelection) (*upstreamAttempt, error)) (*http.Response, error) {
+	if s.outside != "" && !addLoopMarker(r.Header) {
 		return nil, errLoop
 	}
 	b, ctx := x.server.balancer, r.Context()
-	s.repeatable = r.Body == nil && isSafe(r.Method)
+	s.repeatable = r.Body == nil && isSafeMethod(r.Method)
 	resetBefore := false
 	a, err := connect(ctx, s)
 	for err == nil {
 		x.upstream.Store(a)
-		x.turn.reachInstance()
+		x.wait.markConnected()
 		s.node = a.pool.node
 		if s.mayWrite {
 			x.noteWrite()
@@ -97,24 +97,24 @@ func (x *exchange) send(r *http.Request, s *search, connect func(context.Context
 		if response, err = x.roundTrip(a, r); err == nil {
 			return response, nil
 		}
-		if ctx.Err() != nil || len(s.broke)+1 == maxAttempts {
+		if ctx.Err() != nil || len(s.failedNodes)+1 == maxAttempts {
 			break
 		}
-		broke := breakage{
+		broke := attemptFailure{
 			unsent:     a.socket.writes.Load() == writes && !x.upload.touched.Load(),
-			repeatable: s.repeatable, socketErr: a.socket.failure(), replaced: !b.offers(a.upstreamConn), resetBefore: resetBefore,
-			crossed: a.reused && time.Since(began) < b.limits.crossing+a.dialTook,
+			repeatable: s.repeatable, socketErr: a.socket.firstError(), replaced: !b.isStillRouted(a.upstreamConn), resetBefore: resetBefore,
+			racedIdleClose: a.reused && time.Since(began) < b.limits.crossing+a.dialTook,
 		}
 		resetBefore = resetBefore || broke.wasReset() && !a.reused
-		switch broke.repetition() {
-		case never:
-		case ifAlive:
+		switch broke.retryPolicy() {
+		case retryNever:
+		case retrySameInstance:
 			if a, err = b.redial(ctx, x.upstream.Swap(nil)); err == nil {
-				s.broke = append(s.broke, s.node)
+				s.failedNodes = append(s.failedNodes, s.node)
 			}
-		case anywhere:
+		case retryAnyInstance:
 			x.releaseUpstream()
-			s.broke = append(s.broke, s.node)
+			s.failedNodes = append(s.failedNodes, s.node)
 			s.outage = true
 			a, err = connect(ctx, s)
 		}
@@ -122,19 +122,19 @@ func (x *exchange) send(r *http.Request, s *search, connect func(context.Context
 	return nil, err
 }
 
-// offers reports whether the route still has the instance of a connection.
-func (b *balancer) offers(c *upstreamConn) bool {
+// isStillRouted reports whether the instance behind a connection is still part of its route.
+func (b *balancer) isStillRouted(c *upstreamConn) bool {
 	route, _, _ := b.route(c.pool.destination)
-	return slices.ContainsFunc(route.Upstreams, c.leadsTo)
+	return slices.ContainsFunc(route.Upstreams, c.isConnectedTo)
 }
 
-// redial replaces an attempt with one at the same instance, unless that has crashed.
-func (b *balancer) redial(ctx context.Context, old *attempt) (*attempt, error) {
+// redial replaces an attempt with a new connection to the same instance. It fails if that instance has crashed.
+func (b *balancer) redial(ctx context.Context, old *upstreamAttempt) (*upstreamAttempt, error) {
 	b.mu.Lock()
 	old.pool.inFlight++
 	b.mu.Unlock()
 	b.release(old.upstreamConn)
-	wait.For(ctx, crashShows)
+	wait.For(ctx, crashDetectionDelay)
 	u := old.upstream
 	u.MustListen = true
 	c, err := b.dial(ctx, old.pool, u)
@@ -142,13 +142,13 @@ func (b *balancer) redial(ctx context.Context, old *attempt) (*attempt, error) {
 		old.freeSlot()
 		return nil, err
 	}
-	return &attempt{upstreamConn: c, releaseSlot: old.releaseSlot}, nil
+	return &upstreamAttempt{upstreamConn: c, releaseSlot: old.releaseSlot}, nil
 }
 
-// roundTrip lets a request with a slot outlast its visitor. Few programs notice a closed connection, so only the response
-// shows that there is room for the next one.
-func (x *exchange) roundTrip(a *attempt, r *http.Request) (*http.Response, error) {
-	if a.releaseSlot == nil || a.pool.h2c || x.ctx.Err() != nil { // servers of HTTP/2 do cancel their work
+// roundTrip keeps a request that holds a max_requests slot running after its client has left. Few programs notice a closed connection, so only the
+// response shows that the instance has room for the next request.
+func (x *exchange) roundTrip(a *upstreamAttempt, r *http.Request) (*http.Response, error) {
+	if a.releaseSlot == nil || a.pool.h2c || x.ctx.Err() != nil { // HTTP/2 servers do notice a cancelled request, and stop their work
 		return a.RoundTrip(r)
 	}
 	ctx, cancel := context.WithCancel(context.WithoutCancel(r.Context()))
@@ -166,13 +166,13 @@ func (x *exchange) roundTrip(a *attempt, r *http.Request) (*http.Response, error
 	case <-x.ctx.Done():
 	}
 	x.upstream.Store(nil)
-	x.isWaiting = false // its memory stays in use
+	x.isWaiting = false // the goroutine below releases the quota, because the request's memory stays in use
 	go func() {
 		wait.For(x.server.running, x.server.limits.abandoned, done)
 		cancel()
 		<-done
 		a.Close()
-		x.server.balancer.end(a)
+		x.server.balancer.finishAttempt(a)
 		x.server.waiting.release(x.holder)
 	}()
 	return nil, x.ctx.Err()
@@ -180,16 +180,16 @@ func (x *exchange) roundTrip(a *attempt, r *http.Request) (*http.Response, error
 
 func (x *exchange) releaseUpstream() {
 	if a := x.upstream.Swap(nil); a != nil {
-		x.server.balancer.end(a)
+		x.server.balancer.finishAttempt(a)
 	}
 }
 
-// end frees the connection first, so that the next request in the queue finds it.
-func (b *balancer) end(a *attempt) {
+// finishAttempt releases the connection before the slot, so that the next queued request can reuse the connection.
+func (b *balancer) finishAttempt(a *upstreamAttempt) {
 	b.release(a.upstreamConn)
 	a.freeSlot()
 }
 
-func (c *upstreamConn) leadsTo(u routing.Upstream) bool {
+func (c *upstreamConn) isConnectedTo(u routing.Upstream) bool {
 	return u.Node == c.upstream.Node && u.Version == c.upstream.Version
 }

@@ -18,45 +18,47 @@ import (
 	"github.com/isonomia-mesh/isonomia/model/state"
 )
 
-// maxAdmission is how much of an admission's body is read, so that its connection can be used again.
-const maxAdmission = 64 << 10
+// maxAuthBodyBytes is how much of a successful forward-auth response is read and discarded, so that its connection can be reused.
+const maxAuthBodyBytes = 64 << 10
 
 var (
-	// usualIdentity are the headers of the common servers. A service may believe them even if the model lists none.
-	usualIdentity = []string{"Remote-User", "Remote-Groups", "Remote-Email", "Remote-Name", "X-Forwarded-User", "X-Forwarded-Email", "X-Forwarded-Groups",
+	// commonIdentityHeaders are set by popular authentication servers. A service may trust them even if the configuration lists none.
+	commonIdentityHeaders = []string{"Remote-User", "Remote-Groups", "Remote-Email", "Remote-Name", "X-Forwarded-User", "X-Forwarded-Email", "X-Forwarded-Groups",
 		"X-Auth-Request-User", "X-Auth-Request-Email", "X-Auth-Request-Groups", "X-Webauth-User"}
-	// notForAuth are about the body or the resource, or would let a visitor describe another request than the real one.
-	notForAuth = []string{"Connection", "Upgrade", "Expect", "Content-Type", "Content-Encoding", "Range", "If-Range", "If-Match", "If-None-Match",
+	// headersNotSentToAuth describe the body or the resource, or would let a client misrepresent its request to the authentication server.
+	headersNotSentToAuth = []string{"Connection", "Upgrade", "Expect", "Content-Type", "Content-Encoding", "Range", "If-Range", "If-Match", "If-None-Match",
 		"If-Modified-Since", "If-Unmodified-Since", "X-Original-Uri", "X-Original-Method", "X-Replaced-Path",
 		"X-Forwarded-Prefix", "X-Forwarded-Uri", "X-Forwarded-Method"}
 
-	errAdmitted = errors.New("the authentication service accepted the request, so its response is not sent to the client")
+	errAuthAllowed = errors.New("the authentication service accepted the request, so its response is not sent to the client")
 )
 
-// dropIdentity removes what only a forward authentication may say. Credentials are the visitor's to send, and are replaced later.
-func (x *exchange) dropIdentity(h http.Header) {
-	if len(x.site.AuthHeaders) == 0 && !slices.ContainsFunc(x.site.rules, func(r *rule) bool { return r.Auth != nil }) {
+// dropIdentityHeaders removes the headers that only the authentication server may set. Authorization and Cookie stay, because clients send them; they
+// may be replaced later.
+func (x *exchange) dropIdentityHeaders(h http.Header) {
+	if len(x.site.AuthHeaders) == 0 && !slices.ContainsFunc(x.site.rules, func(r *pathRule) bool { return r.Auth != nil }) {
 		return
 	}
-	for _, name := range slices.Concat(x.site.AuthHeaders, usualIdentity) {
+	for _, name := range slices.Concat(x.site.AuthHeaders, commonIdentityHeaders) {
 		if name != "Authorization" && name != "Cookie" {
 			dropHeader(h, name)
 		}
 	}
 }
 
-// authenticate asks the server of each guard, that of the longest prefix last. If one refuses, the visitor has got its answer.
-func (x *exchange) authenticate() (admitted bool, _ *refusal) {
+// authenticate asks the forward-auth server of each matching rule, the longest path prefix last. If a server denies the request, its response has
+// been sent to the client.
+func (x *exchange) authenticate() (admitted bool, _ *requestError) {
 	var last *state.ForwardAuth
 	for _, guard := range slices.Backward(x.match.guards) {
 		if guard.Auth == nil || reflect.DeepEqual(guard.Auth, last) {
 			continue
 		}
 		last = guard.Auth
-		switch q := (question{exchange: x, auth: guard.Auth, login: guard.Login}); {
-		case !x.mayWait():
+		switch q := (authRequest{exchange: x, auth: guard.Auth, login: guard.Login}); {
+		case !x.tryStartWaiting():
 			return false, errOverloaded
-		case q.ask():
+		case q.isAllowed():
 		case x.entry.Status == 0:
 			x.server.counters.recent.NoVerdict(&x.entry, x.intendedService(), x.ctx.Err() != nil, time.Now())
 			return false, errAuthFailed
@@ -68,14 +70,14 @@ func (x *exchange) authenticate() (admitted bool, _ *refusal) {
 	return true, nil
 }
 
-// question asks a server whether it admits a request.
-type question struct {
+// authRequest asks a forward-auth server whether a client's request is allowed.
+type authRequest struct {
 	exchange *exchange
 	auth     *state.ForwardAuth
 	login    *routing.Login
 }
 
-func (q question) ask() (admitted bool) {
+func (q authRequest) isAllowed() (admitted bool) {
 	x := q.exchange
 	ctx, cancel := context.WithTimeout(x.ctx, x.server.limits.auth)
 	defer cancel()
@@ -83,17 +85,17 @@ func (q question) ask() (admitted bool) {
 	r := x.request.WithContext(ctx)
 	r.Method, r.Body, r.ContentLength, r.TransferEncoding, r.Trailer = http.MethodGet, nil, 0, nil, nil
 	proxy := httputil.ReverseProxy{
-		Rewrite: q.rewrite, Transport: q, BufferPool: &copyBuffers, ErrorLog: silent,
-		ErrorHandler: func(_ http.ResponseWriter, _ *http.Request, err error) { admitted = errors.Is(err, errAdmitted) },
+		Rewrite: q.rewrite, Transport: q, BufferPool: &copyBuffers, ErrorLog: discardLog,
+		ErrorHandler: func(_ http.ResponseWriter, _ *http.Request, err error) { admitted = errors.Is(err, errAuthAllowed) },
 	}
 	proxy.ServeHTTP(x, r)
 	return admitted
 }
 
-func (q question) rewrite(r *httputil.ProxyRequest) {
+func (q authRequest) rewrite(r *httputil.ProxyRequest) {
 	x, out := q.exchange, r.Out
-	x.describeClient(out.Header)
-	for _, name := range notForAuth {
+	x.setForwardedHeaders(out.Header)
+	for _, name := range headersNotSentToAuth {
 		dropHeader(out.Header, name)
 	}
 	uri := x.entry.Path
@@ -102,7 +104,7 @@ func (q question) rewrite(r *httputil.ProxyRequest) {
 	}
 	out.Header.Set("X-Forwarded-Method", x.request.Method)
 	out.Header.Set("X-Forwarded-Uri", uri)
-	// The server has rules for hosts, and must not miss one because a visitor writes it in capitals or with a final dot.
+	// Send the canonical host name, so that a client cannot evade the server's per-host rules with capitals or a final dot.
 	out.Host = strings.TrimSuffix(x.entry.Host+":"+x.port, ":")
 	out.Header.Set("X-Forwarded-Host", out.Host)
 	if q.auth.Upstream != "" {
@@ -112,35 +114,35 @@ func (q question) rewrite(r *httputil.ProxyRequest) {
 	*out.URL = url.URL{Scheme: "http", Host: out.Host, Path: unescape(path), RawPath: path, RawQuery: query}
 }
 
-// RoundTrip returns a response only if that is a refusal for the visitor. Nothing but a status of 2xx gives errAdmitted.
-func (q question) RoundTrip(r *http.Request) (*http.Response, error) {
+// RoundTrip returns a response only if it is a denial (3xx or 4xx) to pass on to the client. Only a 2xx status yields errAuthAllowed.
+func (q authRequest) RoundTrip(r *http.Request) (*http.Response, error) {
 	x := q.exchange
 	target := routing.Target{System: x.site.System, Service: q.auth.Service, Port: q.auth.Port}
-	s := search{destination: destination{target: target, outside: q.auth.Upstream, https: q.auth.HTTPS}, holder: x.holder}
+	s := upstreamSelection{destination: destination{target: target, outside: q.auth.Upstream, https: q.auth.HTTPS}, quotaAccount: x.holder}
 	if l := q.login; l != nil {
 		s.target = routing.Target{System: l.System, Service: l.Service, Port: cmp.Or(l.Port, routing.AnyPort)}
 		s.number = l.Number
 	}
-	response, err := x.send(r, &s, x.server.balancer.connect)
+	response, err := x.sendWithRetries(r, &s, x.server.balancer.connect)
 	if err != nil {
 		return nil, err
 	}
 	if response.StatusCode >= http.StatusMultipleChoices && response.StatusCode < http.StatusInternalServerError {
-		return x.accept(response)
+		return x.wrapResponse(response)
 	}
 	defer response.Body.Close()
 	if response.StatusCode < http.StatusOK || response.StatusCode >= http.StatusMultipleChoices {
 		return nil, errAuthFailed
 	}
-	_, _ = io.CopyN(io.Discard, response.Body, maxAdmission)
+	_, _ = io.CopyN(io.Discard, response.Body, maxAuthBodyBytes)
 	if x.identity == nil {
 		x.identity = http.Header{}
 	}
-	if own := x.match.rule; own == nil || own.Auth == nil || reflect.DeepEqual(own.Auth, q.auth) { // another path's server has other users
+	if own := x.match.rule; own == nil || own.Auth == nil || reflect.DeepEqual(own.Auth, q.auth) { // ignore the identity from another path's auth server, which has different users
 		for _, name := range q.auth.Headers {
 			x.identity[name] = response.Header[name]
 		}
 	}
-	x.cookies = append(x.cookies, response.Header["Set-Cookie"]...) // it may have renewed the session
-	return nil, errAdmitted
+	x.cookies = append(x.cookies, response.Header["Set-Cookie"]...) // the auth server may have renewed the session
+	return nil, errAuthAllowed
 }

@@ -18,86 +18,86 @@ import (
 
 const (
 	dialTimeout = 10 * time.Second
-	// avoidFor is how long an upstream that could not be reached comes after the others.
-	avoidFor = 3 * time.Second
-	// routeDelay is how long a request waits for a route that is unknown: a site may arrive before the table.
-	routeDelay = time.Second
-	minRedial  = 25 * time.Millisecond
-	maxRedial  = time.Second
+	// unreachablePenalty is how long an upstream that could not be reached is ranked after the others.
+	unreachablePenalty = 3 * time.Second
+	// unknownRouteWait is how long a request waits for a missing route, because a site may be configured just before the routing table.
+	unknownRouteWait = time.Second
+	minRedialDelay   = 25 * time.Millisecond
+	maxRedialDelay   = time.Second
 )
 
-// balancer finds a connection to an instance for each request.
+// balancer chooses an instance for each request, and provides a connection to it.
 type balancer struct {
 	dialer  routing.Dialer
 	limits  limits
-	held    *quota
-	queues  queues
+	held    *fairQuota
+	queues  slotQueues
 	log     *slog.Logger
-	warning rate.Sometimes // any visitor can cause one
+	warning rate.Sometimes // rate-limits the warnings, because any client can trigger one
 
-	mu       sync.Mutex // guards the rest, and all that is in the pools
-	pools    map[poolKey]*pool
-	sweepDue bool
+	mu               sync.Mutex // guards the fields below, and the contents of the pools
+	pools            map[poolKey]*connPool
+	cleanupScheduled bool
 }
 
 func newBalancer(dialer routing.Dialer, l limits, log *slog.Logger) *balancer {
-	return &balancer{dialer: dialer, limits: l, log: log, warning: rate.Sometimes{Interval: time.Second}, held: newQuota(l.held),
-		pools: map[poolKey]*pool{}, queues: queues{all: map[queueKey]*queue{}}}
+	return &balancer{dialer: dialer, limits: l, log: log, warning: rate.Sometimes{Interval: time.Second}, held: newFairQuota(l.held),
+		pools: map[poolKey]*connPool{}, queues: slotQueues{all: map[queueKey]*slotQueue{}}}
 }
 
-// search is what one request needs, and what it has tried.
-type search struct {
+// upstreamSelection holds one request's requirements for an instance, and what the request has tried so far.
+type upstreamSelection struct {
 	destination
-	holder
-	affinity state.Affinity
-	pinned   instanceID // from the visitor's cookie; 0 = none
-	node     string     // of the last connection
-	broke    []string   // nodes whose connection broke under the request
-	dialErr  error      // of the last attempt
+	quotaAccount
+	affinity    state.Affinity
+	pinned      instanceID // the instance named by the client's affinity cookie; 0 if there is none
+	node        string     // the node of the last connection
+	failedNodes []string   // nodes whose connection broke while this request used it
+	dialErr     error      // the error of the last dial
 
-	mayWrite   bool // to a mirror of the site's system
-	repeatable bool // see breakage
-	exclusive  bool // as in routing.Route
+	mayWrite   bool // the request may write to a mirrored disk of the site's system
+	repeatable bool // the request has a safe method (such as GET) and no body
+	exclusive  bool // at most one instance of the service may run; see routing.Route
 
-	maxRequests int // 0 = no queue
-	upload      *upload
+	maxRequests int // concurrent requests per instance; 0 means no limit and no queue
+	upload      *uploadBody
 	queuedSince time.Time
-	outage      bool // the request has met a service that could not be reached
+	outage      bool // the request has found the service unreachable at least once
 }
 
-// connect returns a connection with room for one request, which must be released. It waits while an instance is expected.
-func (b *balancer) connect(ctx context.Context, s *search) (*attempt, error) {
+// connect returns a connection with room for one request; the caller must release it. If no instance is reachable but one is expected, connect waits.
+func (b *balancer) connect(ctx context.Context, s *upstreamSelection) (*upstreamAttempt, error) {
 	var heldSince time.Time
-	for pause := minRedial; ; pause = min(2*pause, maxRedial) {
+	for pause := minRedialDelay; ; pause = min(2*pause, maxRedialDelay) {
 		route, known, changed := b.route(s.destination)
 		s.exclusive = route.Exclusive
 		if s.affinity != "" || s.maxRequests > 0 {
 			route.Upstreams = route.EachInstance()
 		}
-		// A node declines while it knows its instance to be a last resort. Once all have been asked, that is good enough.
-		a, err := b.tryEach(ctx, s, route.Upstreams, changed, !heldSince.IsZero())
+		// A node rejects connections while its instance is only a last resort. After all upstreams have been tried once, insist on such an instance.
+		a, err := b.tryUpstreams(ctx, s, route.Upstreams, changed, !heldSince.IsZero())
 		if errors.Is(err, errRouteChanged) {
 			continue
 		}
 		if a != nil || err != nil {
 			return a, err
 		}
-		if hopeless := s.outside != "" || isMismatch(s.dialErr); hopeless && ctx.Err() == nil {
+		if hopeless := s.outside != "" || isPermanentTLSError(s.dialErr); hopeless && ctx.Err() == nil {
 			b.warning.Do(func() {
 				b.log.Warn("the ingress cannot connect to an upstream server", "to", cmp.Or(s.outside, s.target.Service), "err", s.dialErr)
 			})
 			return nil, errUpstreamFailed
 		}
 		if heldSince.IsZero() {
-			if !b.held.take(s.holder) {
+			if !b.held.tryAcquire(s.quotaAccount) {
 				return nil, errOverloaded
 			}
-			defer b.held.release(s.holder)
+			defer b.held.release(s.quotaAccount)
 			heldSince = time.Now()
 			s.outage = true
 		}
 		waited := time.Since(heldSince)
-		if waited >= b.limits.hold || !route.Expected && (known && len(route.Upstreams) == 0 || waited >= routeDelay) {
+		if waited >= b.limits.hold || !route.Expected && (known && len(route.Upstreams) == 0 || waited >= unknownRouteWait) {
 			return nil, errUnavailable
 		}
 		if wait.For(ctx, pause, changed); ctx.Err() != nil {
@@ -106,10 +106,10 @@ func (b *balancer) connect(ctx context.Context, s *search) (*attempt, error) {
 	}
 }
 
-// tryEach returns neither an attempt nor an error if no upstream can be reached.
-func (b *balancer) tryEach(ctx context.Context, s *search, upstreams []routing.Upstream, changed <-chan struct{}, insist bool) (*attempt, error) {
+// tryUpstreams connects to the best upstream that can be reached. It returns nil and no error if none can.
+func (b *balancer) tryUpstreams(ctx context.Context, s *upstreamSelection, upstreams []routing.Upstream, changed <-chan struct{}, insist bool) (*upstreamAttempt, error) {
 	for len(upstreams) > 0 && ctx.Err() == nil {
-		a, choice := &attempt{}, upstreams
+		a, choice := &upstreamAttempt{}, upstreams
 		if s.maxRequests > 0 {
 			u, release, err := b.takeSlot(ctx, s, upstreams, changed)
 			if err != nil {
@@ -118,7 +118,7 @@ func (b *balancer) tryEach(ctx context.Context, s *search, upstreams []routing.U
 			a.releaseSlot = release
 			choice = []routing.Upstream{u}
 		}
-		i, p, c := b.choose(s, choice)
+		i, p, c := b.pickUpstream(s, choice)
 		if a.reused = c != nil; !a.reused {
 			u := choice[i]
 			u.LastResort = u.LastResort || insist
@@ -135,16 +135,17 @@ func (b *balancer) tryEach(ctx context.Context, s *search, upstreams []routing.U
 	return nil, nil
 }
 
-// choose counts the request for the best upstream. It returns that one's index and pool, and a pooled connection if there is one.
-func (b *balancer) choose(s *search, upstreams []routing.Upstream) (int, *pool, *upstreamConn) {
+// pickUpstream picks the best upstream and counts the request as in flight there. It returns its index, its pool, and a pooled connection if one is
+// usable.
+func (b *balancer) pickUpstream(s *upstreamSelection, upstreams []routing.Upstream) (int, *connPool, *upstreamConn) {
 	now := time.Now()
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	var best, ties int
-	var bestPool *pool
-	var bestRank rank
+	var bestPool *connPool
+	var bestRank upstreamRank
 	for i, u := range upstreams {
-		p := b.pool(poolKey{s.destination, u.Node, u.Sibling})
+		p := b.poolFor(poolKey{s.destination, u.Node, u.Sibling})
 		r := s.rank(i, u, p.inFlight, now.Before(p.avoidUntil))
 		switch order := r.compare(bestRank); {
 		case i == 0 || order < 0:
@@ -156,37 +157,40 @@ func (b *balancer) choose(s *search, upstreams []routing.Upstream) (int, *pool, 
 		}
 	}
 	bestPool.inFlight++
-	if slices.Contains(s.broke, bestPool.node) { // its other connections may be dead, too
+	if slices.Contains(s.failedNodes, bestPool.node) { // dial anew, because the other pooled connections to this node may be dead too
 		return best, bestPool, nil
 	}
-	// On a connection to a machine that has just died, such a request would wait for the take-over, and then count as sent.
+	// A request that cannot be retried must avoid a connection to a machine that has just died: it would hang until the failover, and then count as
+	// sent.
 	needsSignOfLife := s.exclusive && !s.repeatable && upstreams[best].Distance > 0
-	if needsSignOfLife && bestPool.retireSilent(now) {
+	if needsSignOfLife && bestPool.retireIfNotRecentlyUsed(now) {
 		return best, bestPool, nil
 	}
-	return best, bestPool, bestPool.take(upstreams[best], now)
+	return best, bestPool, bestPool.takeConn(upstreams[best], now)
 }
 
-// rank orders upstreams; the lowest is the best.
-type rank [4]int
+// upstreamRank is a sort key for upstreams; the lowest is the best.
+type upstreamRank [4]int
 
-func (r rank) compare(other rank) int { return slices.Compare(r[:], other[:]) }
+func (r upstreamRank) compare(other upstreamRank) int { return slices.Compare(r[:], other[:]) }
 
-func (r rank) isAsHealthyAs(other rank) bool { return r[0] == other[0] && r[1] == other[1] }
+func (r upstreamRank) isAsHealthyAs(other upstreamRank) bool {
+	return r[0] == other[0] && r[1] == other[1]
+}
 
-func (s *search) rank(index int, u routing.Upstream, inFlight int, unreachable bool) rank {
+func (s *upstreamSelection) rank(index int, u routing.Upstream, inFlight int, unreachable bool) upstreamRank {
 	failures := 0
-	// A server may close an idle connection under a request. That alone must not cost a visitor the session.
-	if broke := slices.Contains(s.broke, u.Node) && (s.affinity == "" || len(s.broke) > 1); broke || unreachable {
+	// A server may close an idle connection just as a request arrives. One such failure must not move a client with affinity to another instance.
+	if broke := slices.Contains(s.failedNodes, u.Node) && (s.affinity == "" || len(s.failedNodes) > 1); broke || unreachable {
 		failures = 1
 	}
 	switch {
 	case u.LastResort && s.affinity != "":
-		return rank{1, failures, s.preference(u, index)}
-	case u.LastResort: // the table has silent nodes last
-		return rank{1, failures, index}
-	case s.affinity != "": // visitors stay, so the nearest instance would collect them all
-		return rank{0, failures, s.preference(u, inFlight)}
+		return upstreamRank{1, failures, s.affinityRank(u, index)}
+	case u.LastResort: // keep the routing table's order, which lists unresponsive nodes last
+		return upstreamRank{1, failures, index}
+	case s.affinity != "": // ignore distance: clients with affinity stay, so the nearest instance would collect them all
+		return upstreamRank{0, failures, s.affinityRank(u, inFlight)}
 	}
-	return rank{0, failures, inFlight, u.Distance}
+	return upstreamRank{0, failures, inFlight, u.Distance}
 }

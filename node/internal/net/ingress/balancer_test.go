@@ -104,7 +104,7 @@ func TestPoolsLetGo(t *testing.T) {
 			await(t, "no connection and no pool is left", func() bool {
 				f.balancer.mu.Lock()
 				defer f.balancer.mu.Unlock()
-				return f.web.open.Load() == 0 && len(f.balancer.pools) == 0 && !f.balancer.sweepDue
+				return f.web.open.Load() == 0 && len(f.balancer.pools) == 0 && !f.balancer.cleanupScheduled
 			})
 		}
 	}

@@ -10,68 +10,69 @@ import (
 )
 
 const (
-	blockSize      = 16 << 10
-	memoryBlocks   = 4  // of a spool, before it uses the disk
-	blocksPerCheck = 16 // by which a file grows between two looks at the free space
+	blockSize          = 16 << 10
+	maxMemoryBlocks    = 4  // blocks that a spool keeps in memory before it uses the disk
+	blocksPerDiskCheck = 16 // blocks by which a spool file grows between two checks of the free disk space
 )
 
-// block is a part of a spool, in memory or in a file.
-type block struct {
+// spoolBlock is a fixed-size piece of a buffered body, held in memory or in a file.
+type spoolBlock struct {
 	memory []byte
 	file   *os.File
 	offset int64
 
 	written, read int
-	sealed        bool // nothing more is written
+	sealed        bool // no more bytes will be written to this block
 }
 
-func (b *block) writeAt(p []byte, at int) (int, error) {
+func (b *spoolBlock) writeAt(p []byte, at int) (int, error) {
 	if b.file == nil {
 		return copy(b.memory[at:], p), nil
 	}
 	return b.file.WriteAt(p, b.offset+int64(at))
 }
 
-func (b *block) readAt(p []byte, at int) (int, error) {
+func (b *spoolBlock) readAt(p []byte, at int) (int, error) {
 	if b.file == nil {
 		return copy(p, b.memory[at:]), nil
 	}
 	n, err := b.file.ReadAt(p, b.offset+int64(at))
-	if err == io.EOF { // it must not pass for the end of the body
+	if err == io.EOF { // a short file must not be mistaken for the end of the body
 		err = io.ErrUnexpectedEOF
 	}
 	return n, err
 }
 
-// spoolBudget counts the blocks of all spools.
+// spoolBudget limits the memory and disk blocks that all spools (body buffers) use together.
 type spoolBudget struct {
 	dir          string
-	memory, disk *quota
+	memory, disk *fairQuota
 }
 
-// diskHasRoom leaves the disk its reserve, and beyond that as much as the spools have taken.
+// diskHasRoom reports whether the free space above the disk's reserve exceeds what the spools already use.
 func (b *spoolBudget) diskHasRoom() bool {
 	var fs unix.Statfs_t
 	if unix.Statfs(b.dir, &fs) != nil {
 		return false
 	}
 	disk := budget.Disk{Size: int64(fs.Blocks) * int64(fs.Bsize), Free: int64(fs.Bavail) * int64(fs.Bsize)}
-	return disk.Left() > int64(b.disk.used()+blocksPerCheck)*blockSize
+	return disk.Left() > int64(b.disk.used()+blocksPerDiskCheck)*blockSize
 }
 
-// blockStore has the blocks of one spool. They count against the budget until it is closed.
+// blockStore allocates the blocks of one spool (body buffer). They count against the budget until the store is closed.
 type blockStore struct {
 	budget               *spoolBudget
-	holder               holder
-	file                 *os.File // without a name, so that a crash leaves nothing
+	holder               quotaAccount
+	file                 *os.File // already unlinked, so that a crash leaves no file behind
 	diskFailed           bool
 	inMemory, onDisk     int
-	freeMemory, freeDisk []*block
+	freeMemory, freeDisk []*spoolBlock
 }
 
-// open returns nil without room for the buffer of spool.fill and for one block, with which a spool can always go on.
-func (b *spoolBudget) open(h holder) *blockStore {
-	if !b.memory.take(h) {
+// newBlockStore reserves memory for spool.fill's buffer and for one block, so that a spool can always make progress. It returns nil if the budget is
+// used up.
+func (b *spoolBudget) newBlockStore(h quotaAccount) *blockStore {
+	if !b.memory.tryAcquire(h) {
 		return nil
 	}
 	s := &blockStore{budget: b, holder: h, inMemory: 1}
@@ -82,44 +83,44 @@ func (b *spoolBudget) open(h holder) *blockStore {
 	return s
 }
 
-// take returns an empty block, or nil.
-func (s *blockStore) take() *block {
+// allocate returns an empty block, or nil if the budget has no room.
+func (s *blockStore) allocate() *spoolBlock {
 	switch {
-	case len(s.freeMemory) > 0, s.inMemory <= memoryBlocks && s.growMemory():
+	case len(s.freeMemory) > 0, s.inMemory <= maxMemoryBlocks && s.growMemory():
 		return pop(&s.freeMemory)
 	case !s.diskFailed && (len(s.freeDisk) > 0 || s.growFile()):
 		return pop(&s.freeDisk)
-	case s.onDisk < s.budget.memory.limit && s.growMemory(): // memory would hardly help a larger body
+	case s.onDisk < s.budget.memory.limit && s.growMemory(): // fall back to memory only for a small body; it would hardly help a large one
 		return pop(&s.freeMemory)
 	}
 	return nil
 }
 
-func pop(blocks *[]*block) *block {
+func pop(blocks *[]*spoolBlock) *spoolBlock {
 	b := (*blocks)[0]
 	*blocks = (*blocks)[1:]
 	return b
 }
 
-func (s *blockStore) recycle(b *block) {
+func (s *blockStore) recycle(b *spoolBlock) {
 	if b.file == nil {
-		s.freeMemory = append(s.freeMemory, &block{memory: b.memory})
+		s.freeMemory = append(s.freeMemory, &spoolBlock{memory: b.memory})
 	} else {
-		s.freeDisk = append(s.freeDisk, &block{file: b.file, offset: b.offset})
+		s.freeDisk = append(s.freeDisk, &spoolBlock{file: b.file, offset: b.offset})
 	}
 }
 
 func (s *blockStore) growMemory() bool {
-	if !s.budget.memory.take(s.holder) {
+	if !s.budget.memory.tryAcquire(s.holder) {
 		return false
 	}
 	s.inMemory++
-	s.freeMemory = append(s.freeMemory, &block{memory: make([]byte, blockSize)})
+	s.freeMemory = append(s.freeMemory, &spoolBlock{memory: make([]byte, blockSize)})
 	return true
 }
 
 func (s *blockStore) growFile() bool {
-	if s.onDisk%blocksPerCheck == 0 && !s.budget.diskHasRoom() {
+	if s.onDisk%blocksPerDiskCheck == 0 && !s.budget.diskHasRoom() {
 		return false
 	}
 	if s.file == nil {
@@ -131,10 +132,10 @@ func (s *blockStore) growFile() bool {
 		os.Remove(file.Name())
 		s.file = file
 	}
-	if !s.budget.disk.take(s.holder) {
+	if !s.budget.disk.tryAcquire(s.holder) {
 		return false
 	}
-	s.freeDisk = append(s.freeDisk, &block{file: s.file, offset: int64(s.onDisk) * blockSize})
+	s.freeDisk = append(s.freeDisk, &spoolBlock{file: s.file, offset: int64(s.onDisk) * blockSize})
 	s.onDisk++
 	return true
 }

@@ -6,7 +6,7 @@ import (
 	"sync/atomic"
 )
 
-// requestBody counts and limits what the client sends. The transport or a spool reads it in a goroutine of its own.
+// requestBody counts and limits the bytes that the client sends. The HTTP transport or a spool reads it from another goroutine.
 type requestBody struct {
 	exchange *exchange
 	source   io.Reader
@@ -22,9 +22,9 @@ func (b *requestBody) Read(p []byte) (int, error) {
 	if err := x.ctx.Err(); err != nil {
 		return 0, err
 	}
-	x.watchdog.enter(reading)
+	x.watchdog.beginActivity(activityReading)
 	n, err := b.source.Read(p)
-	x.watchdog.leave(reading)
+	x.watchdog.endActivity(activityReading)
 	switch {
 	case x.received.Add(int64(n)) > b.limit:
 		x.cancel(errTooLarge)
@@ -37,13 +37,13 @@ func (b *requestBody) Read(p []byte) (int, error) {
 	return n, err
 }
 
-// empty waits for the first byte or the end.
-func (b *requestBody) empty() bool {
+// isEmpty reports whether the body has no bytes. It blocks until the first byte or the end arrives.
+func (b *requestBody) isEmpty() bool {
 	if b.ended.Load() {
 		return b.exchange.received.Load() == 0
 	}
-	b.exchange.watchdog.enter(reading)
-	defer b.exchange.watchdog.leave(reading)
+	b.exchange.watchdog.beginActivity(activityReading)
+	defer b.exchange.watchdog.endActivity(activityReading)
 	ahead := bufio.NewReaderSize(b.source, 1)
 	b.source = ahead
 	_, err := ahead.Peek(1)

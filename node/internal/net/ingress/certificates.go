@@ -19,7 +19,7 @@ import (
 	"github.com/isonomia-mesh/isonomia/model/state"
 )
 
-// SetCertificates replaces the certificates. The hosts of one that does not load keep their present one.
+// SetCertificates replaces the TLS certificates. If one fails to parse, its hosts keep their current certificate.
 func (s *Server) SetCertificates(all []routing.Certificate) error {
 	present, next := *s.certificates.Load(), map[string]*tls.Certificate{}
 	var errs []error
@@ -40,10 +40,10 @@ func (s *Server) SetCertificates(all []routing.Certificate) error {
 	return errors.Join(errs...)
 }
 
-// SetChallenges replaces the answers to HTTP-01 challenges.
+// SetChallenges replaces the responses to ACME HTTP-01 challenges.
 func (s *Server) SetChallenges(all []routing.Challenge) { s.challenges.Store(&all) }
 
-// challengeAnswer returns "" unless path is that of an open challenge. A service may have challenges of its own.
+// challengeAnswer returns the response to the ACME challenge at path. It returns "" for unknown tokens, which may be a service's own challenges.
 func (s *Server) challengeAnswer(path string) string {
 	if token, ok := strings.CutPrefix(path, routing.ChallengePath); ok {
 		for _, c := range *s.challenges.Load() {
@@ -57,8 +57,8 @@ func (s *Server) challengeAnswer(path string) string {
 
 func (s *Server) tlsConfig(protocols ...string) *tls.Config {
 	return &tls.Config{
-		GetCertificate: s.certificateFor, NextProtos: protocols, MinVersion: tls.VersionTLS12,
-		CipherSuites: []uint16{ // of TLS 1.2: Go's default without CBC
+		GetCertificate: s.certificateForHello, NextProtos: protocols, MinVersion: tls.VersionTLS12,
+		CipherSuites: []uint16{ // for TLS 1.2: Go's default suites without the CBC ones
 			tls.TLS_ECDHE_ECDSA_WITH_AES_128_GCM_SHA256, tls.TLS_ECDHE_RSA_WITH_AES_128_GCM_SHA256,
 			tls.TLS_ECDHE_ECDSA_WITH_AES_256_GCM_SHA384, tls.TLS_ECDHE_RSA_WITH_AES_256_GCM_SHA384,
 			tls.TLS_ECDHE_ECDSA_WITH_CHACHA20_POLY1305_SHA256, tls.TLS_ECDHE_RSA_WITH_CHACHA20_POLY1305_SHA256,
@@ -66,9 +66,9 @@ func (s *Server) tlsConfig(protocols ...string) *tls.Config {
 	}
 }
 
-// certificateOf returns the certificate for a canonical name, or nil. When a name passes between a wildcard and a host of its own,
-// it keeps the former certificate until the next is there.
-func (s *Server) certificateOf(sites *sites, name string) *tls.Certificate {
+// findCertificate returns the certificate for a canonical host name, or nil. When a name moves between a wildcard host and an exact host, the old
+// certificate is used until the new one exists.
+func (s *Server) findCertificate(sites *siteIndex, name string) *tls.Certificate {
 	certificates := *s.certificates.Load()
 	found, host := sites.find(name)
 	if found == nil {
@@ -81,35 +81,36 @@ func (s *Server) certificateOf(sites *sites, name string) *tls.Certificate {
 	return c
 }
 
-// certificateFor returns nil and no error if there is none. The client then gets the alert "unrecognized name".
-func (s *Server) certificateFor(hello *tls.ClientHelloInfo) (*tls.Certificate, error) {
+// certificateForHello returns nil and no error if there is no certificate. The client then gets the TLS alert "unrecognized name".
+func (s *Server) certificateForHello(hello *tls.ClientHelloInfo) (*tls.Certificate, error) {
 	sites, certificates, name := s.sites.Load(), *s.certificates.Load(), hello.ServerName
-	if name == "" { // clients send no name for an IP address
-		name = addrPort(hello.Conn.LocalAddr()).Addr().String()
+	if name == "" { // clients send no server name when they connect to an IP address
+		name = normalizedAddrPort(hello.Conn.LocalAddr()).Addr().String()
 	}
-	if c := s.certificateOf(sites, canonicalHost(name)); c != nil {
+	if c := s.findCertificate(sites, canonicalHost(name)); c != nil {
 		return c, nil
 	}
 	found, _ := sites.find(canonicalHost(name))
-	peer := addrPort(hello.Conn.RemoteAddr()).Addr()
-	if hello.ServerName == "" { // nor do many balancers
+	peer := normalizedAddrPort(hello.Conn.RemoteAddr()).Addr()
+	if hello.ServerName == "" { // many load balancers send no server name either
 		for _, site := range sites.behindBalancers {
-			if c := certificates[site.Hosts[0]]; c != nil && contains(site.TrustedProxies, peer) {
+			if c := certificates[site.Hosts[0]]; c != nil && prefixesContain(site.TrustedProxies, peer) {
 				return c, nil
 			}
 		}
 	}
 	for _, site := range sites.behindBalancers {
-		if asked := site == found || hello.ServerName == ""; asked && site.TLS == state.TLSAuto && contains(site.TrustedProxies, peer) {
-			return selfSigned()
+		if asked := site == found || hello.ServerName == ""; asked && site.TLS == state.TLSAuto && prefixesContain(site.TrustedProxies, peer) {
+			return selfSignedCertificate()
 		}
 	}
-	s.counters.refused(accesslog.NoCertificate)
+	s.counters.countRefusal(accesslog.NoCertificate)
 	return nil, nil
 }
 
-// selfSigned stands in for a first certificate. A CDN may pass on the CA's challenge only by HTTPS.
-var selfSigned = sync.OnceValues(func() (*tls.Certificate, error) {
+// selfSignedCertificate is served to a trusted CDN until the first real certificate exists, because the CDN may forward the CA's challenge only over
+// HTTPS.
+var selfSignedCertificate = sync.OnceValues(func() (*tls.Certificate, error) {
 	key, err := ecdsa.GenerateKey(elliptic.P256(), rand.Reader)
 	if err != nil {
 		return nil, err

@@ -11,44 +11,44 @@ import (
 	"github.com/isonomia-mesh/isonomia/internal/net/routing"
 )
 
-// origin is where a connection comes from.
-type origin struct {
+// connOrigin describes where a client connection comes from.
+type connOrigin struct {
 	peer    netip.Addr
-	proxied netip.Addr // from a PROXY header, which each site believes or not
+	proxied netip.Addr // the client address from a PROXY protocol header; each site decides whether to trust it
 	tls     bool
-	sender  func() routing.Sender // asks at the first call
+	sender  func() routing.Sender // identifies the service that opened the connection, if any; looked up at the first call
 }
 
-func (s *Server) newOrigin(c routing.Connection) origin {
-	return origin{peer: c.From.Addr(), sender: sync.OnceValue(func() routing.Sender { return s.senders.Sender(s.running, c) })}
+func (s *Server) newOrigin(c routing.Connection) connOrigin {
+	return connOrigin{peer: c.From.Addr(), sender: sync.OnceValue(func() routing.Sender { return s.senders.Sender(s.running, c) })}
 }
 
-type originKey struct{}
+type connOriginKey struct{}
 
-// client is who sent a request.
-type client struct {
-	address  netip.Addr
-	https    bool // on its first hop
-	balanced bool // through a listed balancer
-	vouched  bool // a listed balancer wrote the request's headers
+// clientInfo describes who sent a request.
+type clientInfo struct {
+	address         netip.Addr
+	https           bool // the client used HTTPS for its first hop
+	viaTrustedProxy bool // the request came through one of the site's trusted proxies
+	headersTrusted  bool // a trusted proxy wrote the request's X-Forwarded headers
 }
 
-// clientOf believes only what the site's balancers say.
-func (s *site) clientOf(from origin, h http.Header) client {
+// identifyClient determines the client's address and scheme. It believes forwarding headers only from the site's trusted proxies.
+func (s *site) identifyClient(from connOrigin, h http.Header) clientInfo {
 	peer := from.sender().SeenBy(s.System, from.peer)
-	c := client{address: peer, https: from.tls, balanced: contains(s.TrustedProxies, peer)}
+	c := clientInfo{address: peer, https: from.tls, viaTrustedProxy: prefixesContain(s.TrustedProxies, peer)}
 	switch {
-	case !c.balanced:
+	case !c.viaTrustedProxy:
 	case from.proxied.IsValid():
-		c.address, c.vouched = from.proxied, contains(s.TrustedProxies, from.proxied)
+		c.address, c.headersTrusted = from.proxied, prefixesContain(s.TrustedProxies, from.proxied)
 	default:
-		c.vouched = !s.ProxyProtocol // such a balancer passes on whatever headers the client wrote
+		c.headersTrusted = !s.ProxyProtocol // a proxy that uses the PROXY protocol passes on whatever headers the client wrote
 	}
-	if !c.vouched {
+	if !c.headersTrusted {
 		return c
 	}
-	// Each hop appends its peer, so everything left of the first stranger may be forged.
-	for hops := strings.Join(h["X-Forwarded-For"], ","); hops != "" && contains(s.TrustedProxies, c.address); {
+	// Each proxy appends its peer's address, so read from the right: everything left of the first untrusted address may be forged.
+	for hops := strings.Join(h["X-Forwarded-For"], ","); hops != "" && prefixesContain(s.TrustedProxies, c.address); {
 		var hop string
 		hops, hop = cutLast(hops)
 		c.address = parseHop(hop)
@@ -64,7 +64,7 @@ func cutLast(list string) (rest, last string) {
 	return list[:max(i, 0)], strings.TrimSpace(list[i+1:])
 }
 
-// parseHop returns 0.0.0.0 for what is no address. The balancer's own might be on an allow list.
+// parseHop parses one X-Forwarded-For entry. An invalid entry yields 0.0.0.0 and not the proxy's own address, which might be on an allow list.
 func parseHop(text string) netip.Addr {
 	a, err := netip.ParseAddr(text)
 	if err != nil {
@@ -77,35 +77,35 @@ func parseHop(text string) netip.Addr {
 	return a.Unmap().WithZone("")
 }
 
-func contains(networks []netip.Prefix, a netip.Addr) bool {
+func prefixesContain(networks []netip.Prefix, a netip.Addr) bool {
 	return slices.ContainsFunc(networks, func(p netip.Prefix) bool { return p.Contains(a) })
 }
 
-// dropForged removes the headers that services take as a proxy's word. A balancer vouches only for their usual spelling, because
-// it passes on the other spellings unread.
-func (c client) dropForged(h http.Header) {
+// dropUntrustedHeaders removes the forwarding headers that services would trust. Even from a trusted proxy only the canonical spelling is kept,
+// because proxies pass other spellings through unchecked.
+func (c clientInfo) dropUntrustedHeaders(h http.Header) {
 	for written := range h {
-		name := usualSpelling(written)
-		isVouchedFor := c.vouched && written == name
+		name := normalizeHeaderName(written)
+		isVouchedFor := c.headersTrusted && written == name
 		if isAlwaysDropped(name) || isProxyHeader(name) && !isVouchedFor {
 			delete(h, written)
 		}
 	}
 }
 
-// dropHeader removes a header in every spelling.
+// dropHeader removes a header, including variants of its name that differ in case or punctuation.
 func dropHeader(h http.Header, name string) {
-	name = usualSpelling(name)
+	name = normalizeHeaderName(name)
 	for written := range h {
-		if len(written) == len(name) && usualSpelling(written) == name {
+		if len(written) == len(name) && normalizeHeaderName(written) == name {
 			delete(h, written)
 		}
 	}
 }
 
-// usualSpelling returns a header's canonical name, with a hyphen for all punctuation. CGI, PHP and WSGI servers put names that
-// differ only in punctuation into the same variable.
-func usualSpelling(name string) string {
+// normalizeHeaderName returns a header's canonical name, with all punctuation replaced by hyphens. CGI, PHP and WSGI servers map names that differ
+// only in punctuation to the same variable.
+func normalizeHeaderName(name string) string {
 	return http.CanonicalHeaderKey(strings.Map(func(r rune) rune {
 		if unicode.IsLetter(r) || unicode.IsDigit(r) {
 			return r
@@ -114,8 +114,8 @@ func usualSpelling(name string) string {
 	}, name))
 }
 
-// isAlwaysDropped is true for the headers that balancers pass on unread. Two of them override the path that was checked, and
-// Proxy becomes the variable HTTP_PROXY.
+// isAlwaysDropped reports whether a header is dangerous and passes through trusted proxies unchecked. X-Original-Url and X-Rewrite-Url override the
+// path that was authorised, and Proxy becomes the variable HTTP_PROXY.
 func isAlwaysDropped(name string) bool {
 	return name == "Forwarded" || name == "X-Original-Url" || name == "X-Rewrite-Url" || name == "Proxy"
 }

@@ -9,86 +9,87 @@ import (
 )
 
 var withCompression = sync.OnceValue(func() func(http.Handler) http.HandlerFunc {
-	wrap, _ := gzhttp.NewWrapper(gzhttp.ContentTypeFilter(gzhttp.CompressAllContentTypeFilter)) // only levels and sizes can be wrong
+	wrap, _ := gzhttp.NewWrapper(gzhttp.ContentTypeFilter(gzhttp.CompressAllContentTypeFilter)) // cannot fail: only compression levels and sizes are validated
 	return wrap
 })
 
-// respond lets write produce the response, which is compressed if the rule says so.
+// respond calls write to produce the response, and compresses it if the matched rule asks for that.
 func (x *exchange) respond(write func(http.ResponseWriter)) {
 	if !x.match.rule.Compress {
 		write(x)
 		return
 	}
-	w := &compressor{exchange: x}
+	w := &compressingWriter{exchange: x}
 	defer w.release()
 	withCompression()(http.HandlerFunc(func(encoder http.ResponseWriter, _ *http.Request) {
-		x.Header().Del("Vary") // gzhttp sets it before it knows the response
+		x.Header().Del("Vary") // gzhttp sets Vary before it knows whether the response is compressible
 		w.encoder = encoder
 		write(w)
-	}))(encoded{x}, x.request)
+	}))(gzipOutputWriter{x}, x.request)
 }
 
-// compressor leads a response through gzhttp or past it. gzhttp would hold back the header of an event stream until its first byte.
-type compressor struct {
+// compressingWriter sends a response through gzhttp only if it is compressible. gzhttp would delay the headers of an event stream until its first
+// byte.
+type compressingWriter struct {
 	*exchange
 	encoder http.ResponseWriter
 	encodes bool
 }
 
-func (c *compressor) WriteHeader(status int) {
+func (c *compressingWriter) WriteHeader(status int) {
 	if h := c.Header(); isCompressible(status, h) {
-		if !mentions(h["Vary"], "accept-encoding") {
+		if !headerContains(h["Vary"], "accept-encoding") {
 			h.Add("Vary", "Accept-Encoding")
 		}
-		c.encodes = c.server.compressing.take(c.holder)
+		c.encodes = c.server.compressing.tryAcquire(c.holder)
 	}
 	c.next().WriteHeader(status)
 }
 
-func (c *compressor) next() http.ResponseWriter {
+func (c *compressingWriter) next() http.ResponseWriter {
 	if c.encodes {
 		return c.encoder
 	}
 	return c.exchange
 }
 
-func (c *compressor) Write(b []byte) (int, error) { return c.next().Write(b) }
+func (c *compressingWriter) Write(b []byte) (int, error) { return c.next().Write(b) }
 
-func (c *compressor) FlushError() error { return http.NewResponseController(c.next()).Flush() }
+func (c *compressingWriter) FlushError() error { return http.NewResponseController(c.next()).Flush() }
 
-func (c *compressor) release() {
+func (c *compressingWriter) release() {
 	if c.encodes {
 		c.server.compressing.release(c.holder)
 	}
 }
 
-// encoded takes what comes out of gzhttp.
-type encoded struct{ *exchange }
+// gzipOutputWriter receives the output of gzhttp, and passes it to the client.
+type gzipOutputWriter struct{ *exchange }
 
-func (e encoded) WriteHeader(status int) {
+func (e gzipOutputWriter) WriteHeader(status int) {
 	if h := e.Header(); h.Get("Content-Encoding") != "" {
-		e.length = 0 // that of the service says nothing about these bytes
+		e.length = 0 // the service's Content-Length does not apply to the compressed bytes
 		if tag := h.Get("Etag"); strings.HasPrefix(tag, `"`) {
-			h.Set("Etag", "W/"+tag) // unlike one with a suffix, the service still recognises it in If-None-Match
+			h.Set("Etag", "W/"+tag) // a weak ETag, unlike one with a suffix, is still recognised by the service in If-None-Match
 		}
 	}
 	e.exchange.WriteHeader(status)
 }
 
-// Write drops the end that gzhttp gives to a response which has broken off. With it, the part would decode as if it were whole.
-func (e encoded) Write(b []byte) (int, error) {
+// Write drops the compression trailer that gzhttp appends to an aborted response. With it, the partial body would decode as if it were complete.
+func (e gzipOutputWriter) Write(b []byte) (int, error) {
 	if err := e.ctx.Err(); err != nil {
 		return 0, err
 	}
 	return e.exchange.Write(b)
 }
 
-// Flush is the method that gzhttp looks for. The next Write fails too.
-func (e encoded) Flush() { _ = e.FlushError() }
+// Flush implements http.Flusher, which gzhttp looks for. Its error can be ignored, because the next Write fails too.
+func (e gzipOutputWriter) Flush() { _ = e.FlushError() }
 
 func isCompressible(status int, h http.Header) bool {
 	hasWholeBody := status >= http.StatusOK && status != http.StatusNoContent && status != http.StatusPartialContent && status != http.StatusNotModified
-	if !hasWholeBody || h.Get("Content-Encoding") != "" || mentions(h["Cache-Control"], "no-transform") {
+	if !hasWholeBody || h.Get("Content-Encoding") != "" || headerContains(h["Cache-Control"], "no-transform") {
 		return false
 	}
 	media, _, _ := strings.Cut(strings.ToLower(h.Get("Content-Type")), ";")
@@ -103,6 +104,6 @@ func isCompressible(status int, h http.Header) bool {
 	return kind == "text"
 }
 
-func mentions(values []string, word string) bool {
+func headerContains(values []string, word string) bool {
 	return strings.Contains(strings.ToLower(strings.Join(values, ",")), word)
 }

@@ -11,60 +11,61 @@ import (
 	"github.com/isonomia-mesh/isonomia/internal/net/routing"
 )
 
-type series struct{ system, site, service string }
+type metricSeriesKey struct{ system, site, service string }
 
-// counters add up the requests of a Server.
-type counters struct {
+// requestCounters holds the request metrics of a Server.
+type requestCounters struct {
 	since  time.Time
 	recent accesslog.Recent
 
 	mu       sync.Mutex
 	failures map[accesslog.Failure]uint64
-	sites    map[series]*accesslog.SiteStats
+	sites    map[metricSeriesKey]*accesslog.SiteStats
 }
 
-func newCounters() *counters {
-	return &counters{since: time.Now(), failures: map[accesslog.Failure]uint64{}}
+func newCounters() *requestCounters {
+	return &requestCounters{since: time.Now(), failures: map[accesslog.Failure]uint64{}}
 }
 
-// keep has a series for everything that the sites name, and no other. Starting at zero lets a rate include the first request.
-func (c *counters) keep(sites []routing.Site) {
+// resetSeries creates a metric series for each site and service, and drops all others. Starting at zero lets a computed rate include the first
+// request.
+func (c *requestCounters) resetSeries(sites []routing.Site) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	kept := map[series]*accesslog.SiteStats{}
-	add := func(s series) {
+	kept := map[metricSeriesKey]*accesslog.SiteStats{}
+	add := func(s metricSeriesKey) {
 		kept[s] = cmp.Or(c.sites[s], &accesslog.SiteStats{System: s.system, Site: s.site, Service: s.service})
 	}
 	for _, site := range sites {
 		if len(site.Hosts) == 0 {
 			continue
 		}
-		add(series{})
-		add(series{site.System, site.Hosts[0], ""})
+		add(metricSeriesKey{})
+		add(metricSeriesKey{site.System, site.Hosts[0], ""})
 		for _, path := range site.Paths {
 			for _, backend := range path.Backends {
-				add(series{site.System, site.Hosts[0], backend.Service})
+				add(metricSeriesKey{site.System, site.Hosts[0], backend.Service})
 			}
 		}
 	}
 	c.sites = kept
 }
 
-func (c *counters) refused(why accesslog.Failure) {
+func (c *requestCounters) countRefusal(why accesslog.Failure) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	c.failures[why]++
 }
 
-func (c *counters) count(e *accesslog.Entry, latency time.Duration) {
+func (c *requestCounters) count(e *accesslog.Entry, latency time.Duration) {
 	bucket, _ := slices.BinarySearch(accesslog.LatencyBounds[:], latency)
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	if e.Failure != "" {
 		c.failures[e.Failure]++
 	}
-	s := c.sites[series{e.System, e.Site, e.Service}]
-	if s == nil { // removed during the request
+	s := c.sites[metricSeriesKey{e.System, e.Site, e.Service}]
+	if s == nil { // the site or service was removed during the request
 		return
 	}
 	s.Requests[min(e.Status/100, len(s.Requests))-1]++
@@ -78,7 +79,7 @@ func (c *counters) count(e *accesslog.Entry, latency time.Duration) {
 	s.LatencySum += latency
 }
 
-func (c *counters) snapshot() accesslog.Stats {
+func (c *requestCounters) snapshot() accesslog.Stats {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	stats := accesslog.Stats{Since: c.since, Failures: maps.Clone(c.failures)}
@@ -91,7 +92,7 @@ func (c *counters) snapshot() accesslog.Stats {
 	return stats
 }
 
-// Tally returns how the recent requests have ended.
+// Tally returns counts of the recent requests by outcome.
 func (s *Server) Tally(q accesslog.TallyQuery) accesslog.Tallies {
 	return s.counters.recent.Tally(q, time.Now())
 }

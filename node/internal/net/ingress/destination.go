@@ -17,11 +17,11 @@ import (
 	"github.com/isonomia-mesh/isonomia/model/state"
 )
 
-// destination is a server, and how to speak to it. Requests share connections only if all of it is equal.
+// destination identifies an upstream service or server, and the protocol to use. Requests share connections only if their destinations are equal.
 type destination struct {
 	target  routing.Target
-	number  uint16 // the port, if that of target is routing.AnyPort
-	outside string // HOST:PORT, in place of target
+	number  uint16 // the port number, used if target.Port is routing.AnyPort
+	outside string // HOST:PORT of a server outside the cluster, used instead of target
 	h2c     bool
 	https   bool
 	tls     state.UpstreamTLS
@@ -34,14 +34,14 @@ func (b *balancer) route(d destination) (route routing.Route, known bool, change
 	return b.dialer.Route(d.target)
 }
 
-func (b *balancer) open(ctx context.Context, d destination, u routing.Upstream) (c net.Conn, err error) {
+func (b *balancer) dialDestination(ctx context.Context, d destination, u routing.Upstream) (c net.Conn, err error) {
 	host := d.target.Service
 	if d.outside == "" {
 		u.Number = d.number
 		c, err = b.dialer.DialUpstream(ctx, d.target, u)
 	} else {
-		host, _, _ = net.SplitHostPort(d.outside) // the parser has joined them
-		dialer := net.Dialer{Control: func(_, address string, _ syscall.RawConn) error { return checkResolved(host, address) }}
+		host, _, _ = net.SplitHostPort(d.outside) // cannot fail: the configuration parser built this HOST:PORT
+		dialer := net.Dialer{Control: func(_, address string, _ syscall.RawConn) error { return checkResolvedAddress(host, address) }}
 		c, err = dialer.DialContext(ctx, "tcp", d.outside)
 	}
 	if err != nil || !d.https {
@@ -50,7 +50,7 @@ func (b *balancer) open(ctx context.Context, d destination, u routing.Upstream) 
 	config := &tls.Config{ServerName: cmp.Or(d.tls.Name, host), InsecureSkipVerify: d.tls.Unverified, NextProtos: []string{"http/1.1"}}
 	if d.tls.CA != "" {
 		config.RootCAs = x509.NewCertPool()
-		config.RootCAs.AppendCertsFromPEM([]byte(d.tls.CA)) // an empty pool trusts nobody
+		config.RootCAs.AppendCertsFromPEM([]byte(d.tls.CA)) // if parsing fails, the pool is empty and trusts no server
 	}
 	secure := tls.Client(c, config)
 	if err := secure.HandshakeContext(ctx); err != nil {
@@ -60,9 +60,9 @@ func (b *balancer) open(ctx context.Context, d destination, u routing.Upstream) 
 	return secure, nil
 }
 
-// checkResolved keeps a name from leading to the machine's loopback services, or to the credentials of its cloud. The admin has
-// allowed the name, but somebody else may own its records.
-func checkResolved(host, address string) error {
+// checkResolvedAddress stops an upstream's DNS name from pointing at this machine's loopback services or its cloud metadata service. The
+// administrator has allowed the name, but somebody else may control its records.
+func checkResolvedAddress(host, address string) error {
 	if _, err := netip.ParseAddr(host); err == nil {
 		return nil
 	}
@@ -73,16 +73,16 @@ func checkResolved(host, address string) error {
 	return fmt.Errorf("%s resolves to %s: if that is intended, write that address as the upstream", host, at.Addr())
 }
 
-// isMismatch reports whether a handshake has failed for a reason that waiting does not mend.
-func isMismatch(err error) bool {
+// isPermanentTLSError reports whether a TLS handshake failed for a reason that retrying cannot fix.
+func isPermanentTLSError(err error) bool {
 	_, untrusted := errors.AsType[*tls.CertificateVerificationError](err)
 	_, noTLS := errors.AsType[tls.RecordHeaderError](err)
 	op, ok := errors.AsType[*net.OpError](err)
-	return untrusted || noTLS || ok && op.Op == "remote error" // an alert has no exported type
+	return untrusted || noTLS || ok && op.Op == "remote error" // a TLS alert from the peer, which has no exported error type
 }
 
-// countHop marks a request that leaves the system, as in RFC 8586. It is false for one that goes round in circles.
-func countHop(h http.Header) bool {
+// addLoopMarker adds a CDN-Loop entry (RFC 8586) to a request for an outside server. It returns false if the request is looping.
+func addLoopMarker(h http.Header) bool {
 	const header, mark, maxHops = "Cdn-Loop", "isonomia", 4
 	h.Add(header, mark)
 	return strings.Count(strings.Join(h[header], ","), mark) <= maxHops

@@ -8,35 +8,35 @@ import (
 )
 
 const (
-	// slowClient is how long a response waits for its client in all, before the rest is read ahead. Fast ones need no spool.
-	slowClient   = 100 * time.Millisecond
-	maxReadAhead = 256 << 20
+	// slowClientThreshold is the total time that a response may wait for its client before the rest is buffered. Fast clients need no buffer.
+	slowClientThreshold = 100 * time.Millisecond
+	maxReadAheadBytes   = 256 << 20
 )
 
-// isStream reports whether a response lasts as long as its client likes. Its sender must feel that client's pace.
+// isStream reports whether a response is an open-ended stream. Streams are not buffered, so that the sender feels the client's back-pressure.
 func isStream(r *http.Response) bool {
 	media := strings.ToLower(r.Header.Get("Content-Type"))
 	return r.StatusCode == http.StatusSwitchingProtocols || strings.HasPrefix(media, "text/event-stream") ||
 		strings.HasPrefix(media, "application/grpc") || strings.HasPrefix(media, "multipart/x-mixed-replace")
 }
 
-// download is the body of a service's response. It frees the instance from a slow client, and notices when the response breaks off.
-type download struct {
+// responseBody wraps the body of a service's response. It buffers the body for a slow client to free the instance, and detects a truncated response.
+type responseBody struct {
 	source   upstreamBody
 	maySpool bool
 	spool    *spool
 
-	patience time.Duration // what is left of slowClient
-	left     time.Time     // when Read last returned; zero unless the timer is set
-	timer    *time.Timer
-	started  chan *spool // from the timer; nil if the budget has no room
+	waitBudget time.Duration // the unused part of slowClientThreshold
+	lastReadAt time.Time     // when Read last returned; zero unless the timer is running
+	timer      *time.Timer
+	started    chan *spool // receives the spool that the timer started, or nil if the buffer budget is used up
 }
 
-func (x *exchange) newDownload(r *http.Response) *download {
-	return &download{source: upstreamBody{r.Body, x}, patience: slowClient, maySpool: !isStream(r) && r.ContentLength <= maxReadAhead}
+func (x *exchange) newResponseBody(r *http.Response) *responseBody {
+	return &responseBody{source: upstreamBody{r.Body, x}, waitBudget: slowClientThreshold, maySpool: !isStream(r) && r.ContentLength <= maxReadAheadBytes}
 }
 
-func (d *download) Read(p []byte) (n int, err error) {
+func (d *responseBody) Read(p []byte) (n int, err error) {
 	if d.stopTimer(); d.spool != nil {
 		n, err = d.spool.Read(p)
 	} else {
@@ -52,43 +52,43 @@ func (d *download) Read(p []byte) (n int, err error) {
 	return n, err
 }
 
-func (d *download) setTimer() {
-	d.left = time.Now()
+func (d *responseBody) setTimer() {
+	d.lastReadAt = time.Now()
 	if d.timer != nil {
-		d.timer.Reset(d.patience)
+		d.timer.Reset(d.waitBudget)
 		return
 	}
 	d.started = make(chan *spool, 1)
-	d.timer = time.AfterFunc(d.patience, d.readAhead)
+	d.timer = time.AfterFunc(d.waitBudget, d.readAhead)
 }
 
-func (d *download) stopTimer() {
-	if d.left.IsZero() {
+func (d *responseBody) stopTimer() {
+	if d.lastReadAt.IsZero() {
 		return
 	}
-	d.patience -= time.Since(d.left)
-	d.left = time.Time{}
+	d.waitBudget -= time.Since(d.lastReadAt)
+	d.lastReadAt = time.Time{}
 	if !d.timer.Stop() {
 		d.spool = <-d.started
 		d.maySpool = false
 	}
 }
 
-func (d *download) readAhead() {
-	s := d.source.exchange.newSpool(maxReadAhead)
+func (d *responseBody) readAhead() {
+	s := d.source.exchange.newSpool(maxReadAheadBytes)
 	d.started <- s
 	if s != nil {
 		s.fill(d.source)
 	}
 }
 
-func (d *download) Close() error {
+func (d *responseBody) Close() error {
 	d.stopTimer()
 	d.spool.close()
 	return d.source.Close()
 }
 
-// upstreamBody lets go of the instance as soon as that has sent all.
+// upstreamBody releases the connection to the instance as soon as the whole response has been read.
 type upstreamBody struct {
 	io.ReadCloser
 	exchange *exchange

@@ -10,16 +10,16 @@ import (
 	"github.com/isonomia-mesh/isonomia/model/state"
 )
 
-// HealthPath tells a balancer whether to send visitors to this node.
+// HealthPath is the URL path at which a load balancer can check whether to send clients to this node.
 const HealthPath = routing.HealthPath
 
-// SetUnbound says which of its ports the ingress lacks.
+// SetUnbound tells the server which ingress ports could not be bound, so that its health check can report them.
 func (s *Server) SetUnbound(ports []state.Obstacle) { s.unbound.Store(&ports) }
 
-// SetLacking names the hosts for which the cluster has a certificate, and this node has none.
+// SetLacking tells the server which hosts have a certificate in the cluster that this node does not have yet.
 func (s *Server) SetLacking(hosts []string) { s.lacking.Store(new(routing.KeyObstacles(hosts))) }
 
-// replyHealth judges the node for the request's host. With another host, it does so for all sites.
+// replyHealth answers a health check for the request's host, or for all sites if the host is unknown.
 func (x *exchange) replyHealth() {
 	index, status := x.server.sites.Load(), http.StatusOK
 	sites, host := index.all, ""
@@ -34,10 +34,10 @@ func (x *exchange) replyHealth() {
 		status = http.StatusServiceUnavailable
 	}
 	x.Header().Set("Cache-Control", "no-store")
-	x.reply(status, plainText, string(verdict)+"\n")
+	x.reply(status, plainTextContentType, string(verdict)+"\n")
 }
 
-// CutOff returns an obstacle for each site whose health path fails because this node does not reach its instances.
+// CutOff returns an obstacle for each site whose health check fails because this node cannot reach the site's instances.
 func (s *Server) CutOff(ctx context.Context) (obstacles []state.Obstacle) {
 	sites := s.sites.Load().all
 	verdicts := make([]routing.Entrance, len(sites))

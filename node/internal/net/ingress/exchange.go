@@ -19,45 +19,45 @@ import (
 
 const (
 	requestIDHeader = "X-Request-Id"
-	// linger is how long the rest of an unwanted body is read. To close at once would reset the connection, and lose the response.
-	linger = time.Second
+	// bodyDrainTimeout is how long the rest of an unwanted request body is read. Closing at once would reset the connection and lose the response.
+	bodyDrainTimeout = time.Second
 )
 
-// exchange is one request with its response. It is the http.ResponseWriter through which everything goes to the client.
+// exchange holds the state of one HTTP request and its response. It is also the http.ResponseWriter through which everything reaches the client.
 type exchange struct {
-	server    *Server
-	request   *http.Request
-	writer    http.ResponseWriter
-	ctx       context.Context
-	cancel    context.CancelCauseFunc // with a *refusal; the first one counts
-	admitted  bool                    // by the quota of requests
-	isWaiting bool                    // it counts in that of waiting ones
-	holder    holder
-	port      string // in the Host header
-	site      *site
-	client    client
-	match     match
-	standsIn  bool // site and match are those to which a redirect leads
-	entry     accesslog.Entry
-	latency   time.Duration
+	server               *Server
+	request              *http.Request
+	writer               http.ResponseWriter
+	ctx                  context.Context
+	cancel               context.CancelCauseFunc // called with a *requestError as the cause; only the first call counts
+	admitted             bool                    // the request is counted in Server.requests
+	isWaiting            bool                    // the request is counted in Server.waiting
+	holder               quotaAccount
+	port                 string // the port in the Host header, if any
+	site                 *site
+	client               clientInfo
+	match                pathMatch
+	redirectedInternally bool // site and match belong to the target of the requested host's redirect
+	entry                accesslog.Entry
+	latency              time.Duration
 
 	body     requestBody
-	upload   upload
-	identity http.Header             // from forward authentication, for the service
-	cookies  []string                // for the response, whoever writes it
-	upstream atomic.Pointer[attempt] // a spool may release it
-	watchdog watchdog
-	turn     turn
-	write    routing.Write // zero unless a service has got a request that may write
-	length   int64         // of the service's response, if it declares one
-	broken   bool          // the response has begun, and cannot be completed
+	upload   uploadBody
+	identity http.Header                     // headers from the forward-auth server, to be passed to the service
+	cookies  []string                        // Set-Cookie values to add to the response, whichever code writes it
+	upstream atomic.Pointer[upstreamAttempt] // atomic, because a spool's goroutine may release it
+	watchdog idleWatchdog
+	wait     upstreamWait
+	write    routing.Write // zero unless a service has received a request that may write to a mirrored disk
+	length   int64         // the Content-Length of the service's response, if it has one
+	broken   bool          // the response has begun, but cannot be completed
 	received atomic.Int64
 	sent     atomic.Int64
 }
 
-func (s *Server) begin(w http.ResponseWriter, r *http.Request) *exchange {
-	from, authority := r.Context().Value(originKey{}).(*origin), url.URL{Host: r.Host}
-	x := &exchange{server: s, request: r, writer: w, port: authority.Port(), client: client{address: from.peer, https: from.tls}}
+func (s *Server) newExchange(w http.ResponseWriter, r *http.Request) *exchange {
+	from, authority := r.Context().Value(connOriginKey{}).(*connOrigin), url.URL{Host: r.Host}
+	x := &exchange{server: s, request: r, writer: w, port: authority.Port(), client: clientInfo{address: from.peer, https: from.tls}}
 	x.ctx, x.cancel = context.WithCancelCause(r.Context())
 	x.body.exchange, x.body.source, x.body.limit = x, r.Body, math.MaxInt64
 	x.entry = accesslog.Entry{
@@ -68,34 +68,37 @@ func (s *Server) begin(w http.ResponseWriter, r *http.Request) *exchange {
 		x.entry.System, x.entry.Site = x.site.System, x.site.Hosts[0]
 	}
 	switch {
-	case x.entry.Path == HealthPath: // it is open to everybody, and must not wait for the client's node
+	case x.entry.Path == HealthPath: // the health check is public, and must not wait for the lookup of the client's identity
 	case x.site != nil:
-		x.client = x.site.clientOf(*from, r.Header)
+		x.client = x.site.identifyClient(*from, r.Header)
 	default:
 		x.client.address = from.sender().SeenBy("", from.peer)
 	}
-	if x.client.vouched {
+	if x.client.headersTrusted {
 		x.entry.ID = cmp.Or(r.Header.Get(requestIDHeader), x.entry.ID)
 	}
 	x.upload.exchange = x
-	x.holder = holder{site: x.entry.Site, client: x.client.address, shares: len(s.sites.Load().all) > 1}
-	x.admitted = s.requests.take(x.holder)
+	x.holder = quotaAccount{site: x.entry.Site, client: x.client.address, shares: len(s.sites.Load().all) > 1}
+	x.admitted = s.requests.tryAcquire(x.holder)
 	x.watchdog.start(x)
-	if x.bodyUnread() {
-		_ = x.control().EnableFullDuplex() // HTTP/1 supports it
+	if x.hasUnreadBody() {
+		_ = x.responseController().EnableFullDuplex() // cannot fail for HTTP/1
 	}
 	return x
 }
 
-func (x *exchange) control() *http.ResponseController { return http.NewResponseController(x.writer) }
+func (x *exchange) responseController() *http.ResponseController {
+	return http.NewResponseController(x.writer)
+}
 
-// bodyUnread reports whether a part of this request stands before the connection's next one.
-func (x *exchange) bodyUnread() bool {
+// hasUnreadBody reports whether unread body bytes of this HTTP/1 request block the next request on the connection.
+func (x *exchange) hasUnreadBody() bool {
 	return x.request.ProtoMajor == 1 && x.request.ContentLength != 0 && !x.body.ended.Load()
 }
 
-// end sends the refusal if there is one, releases everything and logs the request. panicked is what the handler panicked with.
-func (x *exchange) end(panicked any) {
+// finish sends the error response if there is one, releases all resources and logs the request. panicked is the handler's recovered panic value, or
+// nil.
+func (x *exchange) finish(panicked any) {
 	if panicked != nil {
 		x.broken = true
 		if err, _ := panicked.(error); !errors.Is(err, http.ErrAbortHandler) {
@@ -107,24 +110,24 @@ func (x *exchange) end(panicked any) {
 	x.upload.spool.close()
 	x.stopWaiting()
 	upgraded := x.entry.Status == http.StatusSwitchingProtocols
-	if cause, own := errors.AsType[*refusal](context.Cause(x.ctx)); x.entry.Status == 0 || x.broken || upgraded && own {
+	if cause, own := errors.AsType[*requestError](context.Cause(x.ctx)); x.entry.Status == 0 || x.broken || upgraded && own {
 		x.fail(cmp.Or(cause, errClientLeft))
 	}
 	x.watchdog.stop()
 	x.cancel(nil)
 	if !upgraded {
-		x.boundRemainder()
+		x.setFinalDeadlines()
 	}
-	x.record()
+	x.logAndCount()
 	if x.admitted {
 		x.server.requests.release(x.holder)
 	}
 	if x.broken {
-		panic(http.ErrAbortHandler) // a response that broke off must not look complete
+		panic(http.ErrAbortHandler) // abort the connection, so that a truncated response does not look complete
 	}
 }
 
-func (x *exchange) fail(cause *refusal) {
+func (x *exchange) fail(cause *requestError) {
 	x.entry.Failure = cause.failure
 	if cause.failure == accesslog.Overloaded && x.entry.Service == "" {
 		x.entry.Service = x.intendedService()
@@ -134,11 +137,11 @@ func (x *exchange) fail(cause *refusal) {
 	case cause.failure == accesslog.ClientLeft:
 		x.entry.Status, x.latency, x.broken = cause.status, time.Since(x.entry.Time), true
 	default:
-		x.refuse(cause)
+		x.sendError(cause)
 	}
 }
 
-// intendedService returns the service of a request that was refused before it got one.
+// intendedService returns the service that a request would have gone to, had it not been refused first.
 func (x *exchange) intendedService() string {
 	if x.site == nil || !strings.HasPrefix(x.entry.Path, "/") {
 		return ""
@@ -150,9 +153,9 @@ func (x *exchange) intendedService() string {
 	return m.rule.nextBackend(x.server.balancer.dialer).Service
 }
 
-// mayWait reports whether there is room for the request to wait for a server.
-func (x *exchange) mayWait() bool {
-	x.isWaiting = x.isWaiting || x.server.waiting.take(x.holder)
+// tryStartWaiting counts the request in the quota of requests that wait for an upstream, and reports whether that quota had room.
+func (x *exchange) tryStartWaiting() bool {
+	x.isWaiting = x.isWaiting || x.server.waiting.tryAcquire(x.holder)
 	return x.isWaiting
 }
 
@@ -163,22 +166,22 @@ func (x *exchange) stopWaiting() {
 	}
 }
 
-// boundRemainder sets deadlines for what the server reads and writes after the handler. They fail only on a closed connection.
-func (x *exchange) boundRemainder() {
-	control, now := x.control(), time.Now()
-	if x.request.ProtoMajor != 2 || x.sent.Load() > 0 && x.length >= 0 && !x.broken { // in HTTP/2 only unflushed data can wait
+// setFinalDeadlines limits the reads and writes that net/http does after the handler returns. Setting a deadline fails only on a closed connection.
+func (x *exchange) setFinalDeadlines() {
+	control, now := x.responseController(), time.Now()
+	if x.request.ProtoMajor != 2 || x.sent.Load() > 0 && x.length >= 0 && !x.broken { // in HTTP/2, only unflushed data can block on the client
 		_ = control.SetWriteDeadline(now.Add(x.server.limits.client))
 	}
-	if x.bodyUnread() {
+	if x.hasUnreadBody() {
 		if !x.broken {
 			_ = control.Flush()
 		}
-		_ = control.SetReadDeadline(now.Add(linger))
+		_ = control.SetReadDeadline(now.Add(bodyDrainTimeout))
 		x.request.Body.Close()
 	}
 }
 
-func (x *exchange) record() {
+func (x *exchange) logAndCount() {
 	e := x.entry
 	if e.Path == HealthPath && e.Failure == "" {
 		return
@@ -196,25 +199,25 @@ func (x *exchange) WriteHeader(status int) {
 	if status >= http.StatusOK {
 		h := x.Header()
 		x.beginResponse(status, h)
-		shedsConnections := x.server.accepting.Err() != nil || x.server.connections.isScarce() // idle ones must not keep visitors out
-		if x.request.ProtoMajor < 3 && shedsConnections || x.bodyUnread() {
-			h.Set("Connection", "close") // GOAWAY in HTTP/2
+		shedsConnections := x.server.accepting.Err() != nil || x.server.connections.isNearlyFull() // idle keep-alive connections must not lock out new clients
+		if x.request.ProtoMajor < 3 && shedsConnections || x.hasUnreadBody() {
+			h.Set("Connection", "close") // in HTTP/2, this sends GOAWAY
 		}
 		if h["Content-Type"] == nil {
-			h["Content-Type"] = nil // or net/http would guess one
+			h["Content-Type"] = nil // an explicit nil stops net/http from guessing a type
 		}
 	}
-	x.watchdog.enter(writing)
-	defer x.watchdog.leave(writing)
+	x.watchdog.beginActivity(activityWriting)
+	defer x.watchdog.endActivity(activityWriting)
 	x.writer.WriteHeader(status)
 }
 
 func (x *exchange) beginResponse(status int, h http.Header) {
 	x.entry.Status, x.latency = status, time.Since(x.entry.Time)
-	x.watchdog.enter(responding)
+	x.watchdog.beginActivity(activityResponding)
 	x.stopWaiting()
 	h[requestIDHeader] = []string{x.entry.ID}
-	if altSvc := x.server.altSvc.Load(); altSvc != nil && x.entry.TLS && !x.client.balanced {
+	if altSvc := x.server.altSvc.Load(); altSvc != nil && x.entry.TLS && !x.client.viaTrustedProxy {
 		if h["Alt-Svc"] = []string{*altSvc}; x.port == "" {
 			h["Alt-Svc"][0] = defaultAltSvc
 		}
@@ -232,13 +235,13 @@ func (x *exchange) beginResponse(status int, h http.Header) {
 	}
 }
 
-// Write holds nothing back. ReverseProxy flushes a response of unknown length, and the server flushes the end of any.
+// Write flushes each part of a response of known length. ReverseProxy flushes responses of unknown length, and net/http flushes the last part.
 func (x *exchange) Write(b []byte) (int, error) {
-	x.watchdog.enter(writing)
-	defer x.watchdog.leave(writing)
+	x.watchdog.beginActivity(activityWriting)
+	defer x.watchdog.endActivity(activityWriting)
 	n, err := x.writer.Write(b)
 	if x.sent.Add(int64(n)) < x.length && err == nil {
-		err = x.control().Flush()
+		err = x.responseController().Flush()
 	}
 	if err != nil {
 		x.broken = true
@@ -248,7 +251,7 @@ func (x *exchange) Write(b []byte) (int, error) {
 }
 
 func (x *exchange) FlushError() error {
-	x.watchdog.enter(writing)
-	defer x.watchdog.leave(writing)
-	return x.control().Flush()
+	x.watchdog.beginActivity(activityWriting)
+	defer x.watchdog.endActivity(activityWriting)
+	return x.responseController().Flush()
 }

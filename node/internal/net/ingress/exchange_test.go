@@ -19,6 +19,7 @@ import (
 
 	"github.com/isonomia-mesh/isonomia/internal/net/accesslog"
 	"github.com/isonomia-mesh/isonomia/internal/net/routing"
+	"github.com/isonomia-mesh/isonomia/internal/testkit"
 	"github.com/isonomia-mesh/isonomia/model/state"
 )
 
@@ -34,9 +35,7 @@ func TestFullDuplexWithTrailers(t *testing.T) {
 			f.publish(func(s *routing.Site) { s.Paths[0].Protocol = upstream })
 			body, feed := io.Pipe()
 			response, err := f.transport(protocol).RoundTrip(post(body))
-			if err != nil {
-				t.Fatal(err)
-			}
+			testkit.Check(t, err)
 			io.WriteString(feed, "ping")
 			expect(t, response.Body, "ping")
 			f.publish(func(*routing.Site) {})
@@ -76,9 +75,7 @@ func TestAbortedRequests(t *testing.T) {
 		client := f.transport(protocol)
 		for _, target := range []string{"/sized?crash", "/?crash", "/sized", "/"} {
 			response, err := client.RoundTrip(get(shop + target))
-			if err != nil {
-				t.Fatal(err)
-			}
+			testkit.Check(t, err)
 			expect(t, response.Body, "half")
 			want := accesslog.ClientLeft
 			if strings.HasSuffix(target, "crash") {
@@ -148,7 +145,7 @@ func TestWebSocketOutlivesChanges(t *testing.T) {
 	expect(t, w.in, "early")
 	f.SetSites(nil)
 	f.lead("web")
-	f.balancer.sweep()
+	f.balancer.closeStaleConns()
 	var shutdown sync.WaitGroup
 	shutdown.Go(func() { f.Shutdown(t.Context()) })
 	await(t, "the shutdown has begun", func() bool { return f.altSvc.Load() == nil })
@@ -203,14 +200,14 @@ func TestOnlySilenceCounts(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		s := New(Config{})
 		begin := func() *exchange {
-			return s.begin(httptest.NewRecorder(), order().WithContext(context.WithValue(t.Context(), originKey{}, &origin{sender: func() routing.Sender { return routing.SenderMachine }})))
+			return s.newExchange(httptest.NewRecorder(), order().WithContext(context.WithValue(t.Context(), connOriginKey{}, &connOrigin{sender: func() routing.Sender { return routing.SenderMachine }})))
 		}
 		upload, stream := begin(), begin()
 		defer upload.watchdog.stop()
 		defer stream.watchdog.stop()
 		stream.WriteHeader(http.StatusOK)
 		for range 1000 {
-			upload.watchdog.enter(reading)
+			upload.watchdog.beginActivity(activityReading)
 			time.Sleep(s.limits.client - time.Second)
 		}
 		equal(t, "a slow upload", upload.ctx.Err(), nil)
@@ -234,12 +231,12 @@ func TestConnectionsAreBounded(t *testing.T) {
 	first.Close()
 	await(t, "there is room again", func() bool { return f.ask("GET /").status == 200 })
 
-	q := newQuota(1000)
-	for a := netip.MustParseAddr("2001:db8::"); q.take(holder{client: a}); {
+	q := newFairQuota(1000)
+	for a := netip.MustParseAddr("2001:db8::"); q.tryAcquire(quotaAccount{client: a}); {
 		a = a.Next()
 	}
 	equal(t, "what one network gets", q.used(), 875)
-	equal(t, "another gets in", q.take(holder{client: netip.MustParseAddr("2001:db8:1::")}), true)
+	equal(t, "another gets in", q.tryAcquire(quotaAccount{client: netip.MustParseAddr("2001:db8:1::")}), true)
 }
 
 func TestReplacementLosesNoRequest(t *testing.T) {

@@ -22,21 +22,21 @@ const (
 	notFoundFile  = "404.html"
 )
 
-// assetExtensions are those of files for which a page is no substitute. Others may be part of a route, as in /users/ann.lee.
+// assetExtensions mark requests that must not get the fallback HTML page. Other extensions may be part of an app's route, as in /users/ann.lee.
 var assetExtensions = strings.Fields(".js .mjs .css .map .json .wasm .webmanifest .xml .txt .ico .png .jpg .jpeg .gif .svg .webp .avif .woff .woff2 .ttf .otf")
 
-// webTypes are missing from Go's table, and a machine may have none of its own.
-var webTypes = map[string]string{
+// extraMIMETypes are missing from Go's built-in table, and the machine may have no MIME table of its own.
+var extraMIMETypes = map[string]string{
 	".woff": "font/woff", ".woff2": "font/woff2", ".ttf": "font/ttf", ".otf": "font/otf",
 	".map": "application/json", ".webmanifest": "application/manifest+json",
 }
 
-// serveFile answers from a package. Every file is opened through an os.Root, which no name and no link can leave.
-func (x *exchange) serveFile(r *rule) *refusal {
+// serveFile serves a static file from a deployed package. Every file is opened through an os.Root, so no name or symlink can escape the package.
+func (x *exchange) serveFile(r *pathRule) *requestError {
 	if x.request.Method != http.MethodGet && x.request.Method != http.MethodHead {
 		return errReadOnly
 	}
-	name, ok := fileName(x.entry.Path, r.Files.At)
+	name, ok := fileNameForPath(x.entry.Path, r.Files.At)
 	if !ok {
 		return errNoFile
 	}
@@ -45,33 +45,34 @@ func (x *exchange) serveFile(r *rule) *refusal {
 		return errUnavailable
 	}
 	defer root.Close()
-	file, isIndex := findFile(root, r.Files.Root, name, x.substitutes(r, name)...)
+	file, isIndex := findFile(root, r.Files.Root, name, x.fallbackFiles(r, name)...)
 	if file == nil {
 		return x.serveNotFound(root, r.Files.Root)
 	}
 	defer file.Close()
-	if (isIndex || path.Base(name) == indexFile) && x.evadesGuard(r, isIndex) {
+	if (isIndex || path.Base(name) == indexFile) && x.bypassesAccessRule(r, isIndex) {
 		return errNoFile
 	}
-	if isIndex && !r.Exact && !strings.HasSuffix(x.entry.Path, "/") { // its relative links need the slash
+	if isIndex && !r.Exact && !strings.HasSuffix(x.entry.Path, "/") { // relative links in an index page need the trailing slash
 		x.redirect(http.StatusTemporaryRedirect, x.entry.Path+"/")
 		return nil
 	}
 	h, extension := x.Header(), strings.ToLower(path.Ext(file.Name()))
-	if known := cmp.Or(webTypes[extension], mime.TypeByExtension(extension)); known != "" {
+	if known := cmp.Or(extraMIMETypes[extension], mime.TypeByExtension(extension)); known != "" {
 		h.Set("Content-Type", known)
 	}
-	// A package never changes. Times would not do: after a rollback the right file is the older one.
+	// The ETag comes from the package's hash, since a package never changes. Modification times would fail: after a rollback, the right file is the
+	// older one.
 	h.Set("Etag", fmt.Sprintf(`"%x"`, hashOf(tree, *r.Files, name)))
 	h.Set("Cache-Control", "no-cache")
 	x.respond(func(w http.ResponseWriter) { http.ServeContent(w, x.request, "", time.Time{}, file) })
 	return nil
 }
 
-// substitutes returns the files that may stand in for a missing one, the best first.
-func (x *exchange) substitutes(r *rule, name string) (names []string) {
+// fallbackFiles returns the files to try if the requested file is missing, in order of preference.
+func (x *exchange) fallbackFiles(r *pathRule, name string) (names []string) {
 	page, _ := x.site.match(x.entry.Path + pageExtension)
-	isGuardedAlike := !slices.ContainsFunc(page.guards, func(g *rule) bool { return !slices.Contains(x.match.guards, g) })
+	isGuardedAlike := !slices.ContainsFunc(page.guards, func(g *pathRule) bool { return !slices.Contains(x.match.guards, g) })
 	if name != "." && !strings.HasSuffix(x.entry.Path, "/") && path.Base(name)+pageExtension != indexFile && isGuardedAlike {
 		names = append(names, name+pageExtension)
 	}
@@ -82,7 +83,7 @@ func (x *exchange) substitutes(r *rule, name string) (names []string) {
 	return names
 }
 
-func (x *exchange) serveNotFound(pkg *os.Root, root string) *refusal {
+func (x *exchange) serveNotFound(pkg *os.Root, root string) *requestError {
 	page, _ := findFile(pkg, root, notFoundFile)
 	if page == nil {
 		return errNoFile
@@ -92,18 +93,18 @@ func (x *exchange) serveNotFound(pkg *os.Root, root string) *refusal {
 	x.Header().Set("Cache-Control", "no-cache")
 	x.WriteHeader(http.StatusNotFound)
 	if x.request.Method != http.MethodHead {
-		_, _ = io.Copy(x, page) // the visitor may have gone
+		_, _ = io.Copy(x, page) // the client may have disconnected
 	}
 	return nil
 }
 
-// evadesGuard reports whether an index page has another path, with a guard that the request has not passed.
-func (x *exchange) evadesGuard(served *rule, byDirectory bool) bool {
+// bypassesAccessRule reports whether an index page is also reachable under another path, whose access rule this request has not passed.
+func (x *exchange) bypassesAccessRule(served *pathRule, byDirectory bool) bool {
 	dir := strings.TrimSuffix(x.entry.Path, "/")
 	if !byDirectory {
 		dir = dir[:max(0, strings.LastIndexByte(dir, '/'))]
 	}
-	unpassed := func(r *rule) bool {
+	unpassed := func(r *pathRule) bool {
 		same := reflect.DeepEqual(r.Auth, served.Auth) && reflect.DeepEqual(r.Users, served.Users) && slices.Equal(r.Allow, served.Allow)
 		namesPage := r.Exact || path.Base(r.Prefix) == indexFile
 		return namesPage && r.Files != nil && (r.Auth != nil || len(r.Users)+len(r.Allow) > 0) && !same && !slices.Contains(x.match.guards, r)
@@ -114,9 +115,9 @@ func (x *exchange) evadesGuard(served *rule, byDirectory bool) bool {
 	})
 }
 
-// fileName returns the name that a request's path has below a prefix; "." for the prefix itself. It is not ok for hidden files, or
-// if another path would name the same file: the guards of that one might be stricter.
-func fileName(requested, prefix string) (name string, ok bool) {
+// fileNameForPath returns the file name for a request path below prefix, or "." for the prefix itself. ok is false for hidden files, and for a
+// non-canonical path, because the canonical path might have stricter access rules.
+func fileNameForPath(requested, prefix string) (name string, ok bool) {
 	segments := strings.Split(strings.TrimSuffix(requested, "/"), "/")
 	segments = segments[min(len(segments), 1+strings.Count(strings.TrimSuffix(prefix, "/"), "/")):]
 	for i, written := range segments {
@@ -130,7 +131,7 @@ func fileName(requested, prefix string) (name string, ok bool) {
 	return name, fs.ValidPath(name)
 }
 
-// openPackage returns the first of the versions that the node has, or nil.
+// openPackage opens the first of the given package versions that this node has, or returns nil.
 func (s *Server) openPackage(trees []string) (_ *os.Root, tree string) {
 	for _, tree := range trees {
 		if root, err := os.OpenRoot(filepath.Join(s.packages, tree)); err == nil {
@@ -140,7 +141,7 @@ func (s *Server) openPackage(trees []string) (_ *os.Root, tree string) {
 	return nil, ""
 }
 
-// findFile opens the file with a name, the index of the directory with that name, or a substitute. It returns nil without any.
+// findFile opens the named file, or the index page of the named directory, or the first fallback that exists. It returns nil if none exists.
 func findFile(pkg *os.Root, root, name string, substitutes ...string) (_ *os.File, isIndex bool) {
 	dir, err := pkg.OpenRoot(root)
 	if err != nil {
@@ -168,6 +169,6 @@ func openRegular(dir *os.Root, name string) *os.File {
 	if info, err := dir.Stat(name); err != nil || !info.Mode().IsRegular() {
 		return nil
 	}
-	file, _ := dir.Open(name) // nil after an error
+	file, _ := dir.Open(name) // file is nil after an error
 	return file
 }

@@ -70,7 +70,7 @@ func FuzzFileName(f *testing.F) {
 		f.Add(path)
 	}
 	f.Fuzz(func(t *testing.T, path string) {
-		if name, ok := fileName("/"+path, "/"); ok && (!filepath.IsLocal(name) || filepath.Clean(name) != name || strings.HasPrefix(path, "/")) {
+		if name, ok := fileNameForPath("/"+path, "/"); ok && (!filepath.IsLocal(name) || filepath.Clean(name) != name || strings.HasPrefix(path, "/")) {
 			t.Errorf("%q names %q", path, name)
 		}
 	})

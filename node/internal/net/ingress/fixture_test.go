@@ -114,7 +114,7 @@ type instance struct {
 func newInstance(t testing.TB, node string, handler http.HandlerFunc) *instance {
 	ln := must(net.Listen("tcp", "127.0.0.1:0"))
 	in := &instance{Upstream: routing.Upstream{Node: node, Address: ln.Addr().String(), Version: ln.Addr().String()}}
-	server := &http.Server{Handler: handler, Protocols: new(http.Protocols), ErrorLog: silent, ConnState: func(_ net.Conn, s http.ConnState) {
+	server := &http.Server{Handler: handler, Protocols: new(http.Protocols), ErrorLog: discardLog, ConnState: func(_ net.Conn, s http.ConnState) {
 		switch s {
 		case http.StateNew:
 			in.accepted.Add(1)
@@ -197,7 +197,7 @@ func start(t testing.TB, web http.HandlerFunc, adjust ...func(*limits)) *fixture
 		plain: must(net.Listen("tcp", "127.0.0.1:0")), secure: must(net.Listen("tcp", "127.0.0.1:0")), udp: must(net.ListenPacket("udp", "127.0.0.1:0")),
 		web: newInstance(t, "a", web),
 	}
-	l := limitsFor(8 << 30)
+	l := limitsForMemory(8 << 30)
 	for _, change := range adjust {
 		change(&l)
 	}

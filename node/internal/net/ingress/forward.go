@@ -12,41 +12,41 @@ import (
 	"github.com/isonomia-mesh/isonomia/model/state"
 )
 
-// forward passes the request to a service, and its response back.
+// forward proxies the request to a service, and copies the response to the client.
 func (x *exchange) forward(w http.ResponseWriter) {
 	proxy := httputil.ReverseProxy{
-		Rewrite: x.rewrite, Transport: x, BufferPool: &copyBuffers, ErrorLog: silent,
+		Rewrite: x.rewrite, Transport: x, BufferPool: &copyBuffers, ErrorLog: discardLog,
 		ErrorHandler: func(_ http.ResponseWriter, _ *http.Request, err error) {
-			cause, _ := errors.AsType[*refusal](err)
+			cause, _ := errors.AsType[*requestError](err)
 			x.cancel(cmp.Or(cause, errUpstreamFailed))
 		},
 	}
 	proxy.ServeHTTP(w, x.request.WithContext(x.ctx))
 }
 
-// rewrite keeps the host, the path and the query as the client wrote them.
+// rewrite builds the request for the service. It keeps the host, path and query exactly as the client wrote them, except for a stripped prefix.
 func (x *exchange) rewrite(r *httputil.ProxyRequest) {
 	out, path := r.Out, x.entry.Path
-	x.describeClient(out.Header)
+	x.setForwardedHeaders(out.Header)
 	if rule := x.match.rule; rule.StripPrefix && rule.escaped != "" {
 		path = cmp.Or(x.match.rest, "/")
 		out.Header.Set("X-Forwarded-Prefix", rule.escaped)
 	}
 	*out.URL = url.URL{Scheme: "http", Host: r.In.Host, Opaque: path, RawQuery: r.In.URL.RawQuery, ForceQuery: r.In.URL.ForceQuery}
-	if strings.HasPrefix(path, "//") { // as Opaque it would be a host
+	if strings.HasPrefix(path, "//") { // in URL.Opaque, a leading "//" would be read as a host name
 		out.URL.Opaque, out.URL.Path, out.URL.RawPath = "", unescape(path), path
 	}
-	if upgrade := out.Header["Upgrade"]; upgrade != nil && (carriesHTTP(upgrade[0]) || out.Body != nil) {
+	if upgrade := out.Header["Upgrade"]; upgrade != nil && (isHTTPUpgrade(upgrade[0]) || out.Body != nil) {
 		delete(out.Header, "Upgrade")
 		delete(out.Header, "Connection")
 	}
-	delete(out.Header, "Expect") // the server answers it when the body is first read
-	out.Trailer = nil            // some services merge them into the headers
+	delete(out.Header, "Expect") // net/http sends "100 Continue" itself when the body is first read
+	out.Trailer = nil            // drop trailers, because some services merge them into the headers
 	x.upload.attach(out)
 	x.setHeaders(out)
 }
 
-// setHeaders applies the model's headers, and then those of a forward authentication.
+// setHeaders sets the rule's configured request headers, and then the identity headers from the forward-auth server.
 func (x *exchange) setHeaders(out *http.Request) {
 	for name, value := range x.match.rule.RequestHeaders {
 		if dropHeader(out.Header, name); name == "Host" {
@@ -62,9 +62,9 @@ func (x *exchange) setHeaders(out *http.Request) {
 	}
 }
 
-func (x *exchange) describeClient(h http.Header) {
-	x.client.dropForged(h)
-	x.dropIdentity(h)
+func (x *exchange) setForwardedHeaders(h http.Header) {
+	x.client.dropUntrustedHeaders(h)
+	x.dropIdentityHeaders(h)
 	scheme, address := "http", []string{x.client.address.String()}
 	if x.client.https {
 		scheme = "https"
@@ -77,30 +77,30 @@ func (x *exchange) describeClient(h http.Header) {
 	}
 }
 
-func isSafe(method string) bool {
+func isSafeMethod(method string) bool {
 	return method == http.MethodGet || method == http.MethodHead || method == http.MethodOptions
 }
 
-// RoundTrip sends the request to the server of its rule.
+// RoundTrip sends the request to the service or outside server of the matched rule.
 func (x *exchange) RoundTrip(r *http.Request) (*http.Response, error) {
 	rule := x.match.rule
-	s := search{holder: x.holder, maxRequests: rule.MaxRequests, upload: &x.upload,
+	s := upstreamSelection{quotaAccount: x.holder, maxRequests: rule.MaxRequests, upload: &x.upload,
 		destination: destination{outside: rule.Upstream, h2c: rule.Protocol == state.UpstreamH2C && r.Header["Upgrade"] == nil}}
 	if rule.UpstreamTLS != nil {
 		s.https, s.tls = true, *rule.UpstreamTLS
 	}
 	if s.outside == "" {
 		x.chooseBackend(rule, &s)
-		s.mayWrite = !isSafe(r.Method)
+		s.mayWrite = !isSafeMethod(r.Method)
 	}
-	x.turn.begin(x)
-	defer x.turn.end()
-	response, err := x.send(r, &s, x.connect)
-	if x.entry.Upstream, x.entry.Retries = s.node, len(s.broke); err != nil {
+	x.wait.begin(x)
+	defer x.wait.end()
+	response, err := x.sendWithRetries(r, &s, x.connect)
+	if x.entry.Upstream, x.entry.Retries = s.node, len(s.failedNodes); err != nil {
 		return nil, err
 	}
-	x.rememberInstance(&s)
-	if s.maxRequests > 0 && isStream(response) { // a few open tabs would take all slots
+	x.setAffinityCookie(&s)
+	if s.maxRequests > 0 && isStream(response) { // a stream frees its max_requests slot early, or a few open browser tabs would take all slots
 		x.upstream.Load().freeSlot()
 	}
 	if s.mayWrite {
@@ -109,10 +109,10 @@ func (x *exchange) RoundTrip(r *http.Request) (*http.Response, error) {
 			return nil, err
 		}
 	}
-	return x.accept(response)
+	return x.wrapResponse(response)
 }
 
-func (x *exchange) accept(response *http.Response) (*http.Response, error) {
+func (x *exchange) wrapResponse(response *http.Response) (*http.Response, error) {
 	switch {
 	case response.StatusCode == http.StatusSwitchingProtocols:
 	case response.StatusCode < http.StatusOK || response.StatusCode > 999:
@@ -120,7 +120,7 @@ func (x *exchange) accept(response *http.Response) (*http.Response, error) {
 		return nil, errUpstreamFailed
 	default:
 		x.length = response.ContentLength
-		response.Body = x.newDownload(response)
+		response.Body = x.newResponseBody(response)
 	}
 	return response, nil
 }

@@ -13,76 +13,77 @@ import (
 )
 
 func (s *Server) handle(w http.ResponseWriter, r *http.Request) {
-	x := s.begin(w, r)
-	defer func() { x.end(recover()) }()
+	x := s.newExchange(w, r)
+	defer func() { x.finish(recover()) }()
 	if refused := x.dispatch(); refused != nil {
 		x.cancel(refused)
 	}
 }
 
-// dispatch answers a request, or returns why not.
-func (x *exchange) dispatch() *refusal {
+// dispatch answers a request, or returns the error response to send.
+func (x *exchange) dispatch() *requestError {
 	r := x.request
 	switch answer := x.server.challengeAnswer(x.entry.Path); {
 	case !x.admitted:
 		return errOverloaded
 	case r.Method == http.MethodConnect:
 		return errConnect
-	case !strings.HasPrefix(x.entry.Path, "/") || !fitsHTTP1(r):
+	case !strings.HasPrefix(x.entry.Path, "/") || !isValidForHTTP1(r):
 		return errBadTarget
 	case x.entry.Path == HealthPath:
 		x.replyHealth()
 	case answer != "":
-		x.reply(http.StatusOK, plainText, answer)
+		x.reply(http.StatusOK, plainTextContentType, answer)
 	case x.site == nil:
 		return errUnknownHost
-	case x.misdirected():
+	case x.isMisdirected():
 		return errMisdirected
-	case x.site.TLS != state.TLSOff && !x.client.https && !x.staysPlain():
-		x.redirect(http.StatusPermanentRedirect, "https://"+x.secureAuthority()+x.entry.Path)
+	case x.site.TLS != state.TLSOff && !x.client.https && !x.mayServeWithoutTLS():
+		x.redirect(http.StatusPermanentRedirect, "https://"+x.httpsAuthority()+x.entry.Path)
 	default:
 		return x.serveSite()
 	}
 	return nil
 }
 
-// fitsHTTP1 is false for what HTTP/2 and 3 can carry, but would change the meaning of a request line.
-func fitsHTTP1(r *http.Request) bool {
+// isValidForHTTP1 rejects a method, host or path that HTTP/2 or HTTP/3 can carry, but that would corrupt an HTTP/1 request line.
+func isValidForHTTP1(r *http.Request) bool {
 	return httpguts.ValidHeaderFieldName(r.Method) && httpguts.ValidHostHeader(r.Host) && !strings.Contains(r.RequestURI, " ") && r.URL.Opaque == ""
 }
 
-// misdirected reports whether the handshake was for another site. A browser then opens a new connection.
-func (x *exchange) misdirected() bool {
+// isMisdirected reports whether the TLS handshake named a different site than the request. After status 421, a browser retries on a new connection.
+func (x *exchange) isMisdirected() bool {
 	if x.request.TLS == nil {
-		return x.entry.TLS && !x.client.vouched // HTTP/2 hides the handshake if the request's scheme is http
+		return x.entry.TLS && !x.client.headersTrusted // net/http leaves Request.TLS nil if an HTTP/2 request has the scheme http
 	}
 	name := canonicalHost(x.request.TLS.ServerName)
-	if name == "" || name == x.entry.Host || x.client.vouched {
+	if name == "" || name == x.entry.Host || x.client.headersTrusted {
 		return false
 	}
 	named, _ := x.server.sites.Load().find(name)
 	return named == nil || named.Hosts[0] != x.site.Hosts[0]
 }
 
-// secureAuthority returns the host and port for HTTPS. A client that came by port 80 gets 443, whatever a router maps them to.
-func (x *exchange) secureAuthority() string {
+// httpsAuthority returns the host and port for a redirect to HTTPS. A client that used port 80 is sent to 443, even if a router maps these to other
+// ports.
+func (x *exchange) httpsAuthority() string {
 	port := "443"
-	if own := x.server.tlsPort.Load(); own != 0 && x.port != "" && x.port != "80" && !x.client.balanced {
+	if own := x.server.tlsPort.Load(); own != 0 && x.port != "" && x.port != "80" && !x.client.viaTrustedProxy {
 		port = strconv.Itoa(int(own))
 	}
 	return strings.TrimSuffix(net.JoinHostPort(x.entry.Host, port), ":443")
 }
 
-func (x *exchange) serveSite() *refusal {
+func (x *exchange) serveSite() *requestError {
 	var ok bool
 	if x.match, ok = x.site.match(x.entry.Path); !ok {
 		return errDotSegment
 	}
-	if refused := x.passGuards(); refused != nil {
+	if refused := x.checkAccessRules(); refused != nil {
 		return refused
 	}
 	switch {
-	case x.site.Maintenance && !contains(x.site.MaintenanceAllow, x.client.address):
+	case x.site.Maintenance && !prefixesContain(x.site.MaintenanceAllow, x.client.address):
 		return errMaintenance
 	case x.match.rule == nil:
 		return errUnknownPath
@@ -96,32 +97,33 @@ func (x *exchange) serveSite() *refusal {
 	return x.serveRule(x.match.rule)
 }
 
-func (x *exchange) serveRule(rule *rule) *refusal {
+func (x *exchange) serveRule(rule *pathRule) *requestError {
 	switch {
 	case rule.Redirect != "":
-		if x.standIn(x.match.location()) {
+		if x.redirectInternally(x.match.redirectLocation()) {
 			return x.serveSite()
 		}
-		x.redirect(cmp.Or(rule.RedirectStatus, http.StatusPermanentRedirect), x.match.location())
+		x.redirect(cmp.Or(rule.RedirectStatus, http.StatusPermanentRedirect), x.match.redirectLocation())
 		return nil
 	case rule.Files != nil:
 		return x.serveFile(rule)
 	case len(rule.Backends) == 0 && rule.Upstream == "":
 		return errUnavailable
-	case !x.mayWait():
+	case !x.tryStartWaiting():
 		return errOverloaded
 	}
-	if refused := x.upload.collect(rule); refused != nil {
+	if refused := x.upload.bufferIfConfigured(rule); refused != nil {
 		return refused
 	}
 	x.respond(x.forward)
 	return nil
 }
 
-// passGuards checks addresses first, so that a stranger cannot try passwords.
-func (x *exchange) passGuards() *refusal {
+// checkAccessRules enforces allow lists, basic authentication and body limits. Addresses are checked first, so that a blocked client cannot guess
+// passwords.
+func (x *exchange) checkAccessRules() *requestError {
 	for _, guard := range x.match.guards {
-		if len(guard.Allow) > 0 && !contains(guard.Allow, x.client.address) {
+		if len(guard.Allow) > 0 && !prefixesContain(guard.Allow, x.client.address) {
 			return errNotAllowed
 		}
 	}

@@ -71,7 +71,7 @@ func TestHosts(t *testing.T) {
 	}
 	equal(t, "refused handshakes", f.Stats().Failures[accesslog.NoCertificate], 1)
 	equal(t, "series", len(f.Stats().Sites), 5)
-	equal(t, "Alt-Svc", send(client, get(shop+":8443")).header.Get("Alt-Svc"), fmt.Sprintf(`h3=":%d"`, addrPort(f.udp.LocalAddr()).Port()))
+	equal(t, "Alt-Svc", send(client, get(shop+":8443")).header.Get("Alt-Svc"), fmt.Sprintf(`h3=":%d"`, normalizedAddrPort(f.udp.LocalAddr()).Port()))
 	equal(t, "to HTTPS", f.ask("POST /a%2F?b", "X-Forwarded-Proto: https").header.Get("Location"), shop+"/a%2F?b")
 	equal(t, "to another port", f.ask("GET http://shop.test:8080/").header.Get("Location"), fmt.Sprintf("%s:%d/", shop, f.tlsPort.Load()))
 	equal(t, "health", f.ask("GET http://other.test"+HealthPath).body, "ok\n")
@@ -163,7 +163,7 @@ func FuzzGuards(f *testing.F) {
 	for _, seed := range spellingsOfAdmin {
 		f.Add(seed[1:])
 	}
-	s := &site{rules: []*rule{newRule(to("/admin/public", "")), newRule(to("/admin", "")), newRule(to("/", ""))}}
+	s := &site{rules: []*pathRule{newRule(to("/admin/public", "")), newRule(to("/admin", "")), newRule(to("/", ""))}}
 	decode := func(p string) string { p, _ = url.PathUnescape(p); return p }
 	habits := []func(string) string{decode, strings.NewReplacer(`\`, "/").Replace, path.Clean, strings.ToLower}
 	f.Fuzz(func(t *testing.T, rest string) {

@@ -9,66 +9,66 @@ import (
 )
 
 const (
-	maxConnections = 32768
-	maxHeld        = 8192
-	maxHeaderBytes = 64 << 10
-	maxStreams     = 250       // of one connection of HTTP/2 or 3
-	maxBuffered    = 256 << 20 // the memory of all spools
-	maxSpooled     = 1 << 30   // their files
-	maxCompressing = 256       // responses, each with about a megabyte of memory
-	minWindow      = 64 << 10
-	maxWindow      = 1 << 20
+	maxConnections              = 32768
+	maxRequestsAwaitingInstance = 8192
+	maxHeaderBytes              = 64 << 10
+	maxStreams                  = 250       // per HTTP/2 or HTTP/3 connection
+	maxSpoolMemoryBytes         = 256 << 20 // total memory of all spools (body buffers)
+	maxSpoolDiskBytes           = 1 << 30   // total size of the spools' files
+	maxConcurrentCompressions   = 256       // each compressed response takes about a megabyte of memory
+	minFlowWindowBytes          = 64 << 10
+	maxFlowWindowBytes          = 1 << 20
 )
 
-// How many bytes of the machine's memory allow one of each. A connection takes about 30 kB, and with a request 50 to 80 kB.
-// Requests that wait get less room than WebSockets and streams: many of them are a fault, and not ordinary use.
+// Each limit is the machine's memory divided by one of these sizes. A connection takes about 30 kB, or 50 to 80 kB with a request. Waiting requests
+// get a lower limit than WebSockets and streams, because many waiting requests indicate a fault.
 const (
-	memoryPerConnection   = 128 << 10
-	memoryPerRequest      = 192 << 10
-	memoryPerWaiting      = 512 << 10
-	memoryPerCompressor   = 32 << 20
-	memoryPerBufferedByte = 16
-	memoryPerWindowByte   = 4096
+	memoryPerConnection     = 128 << 10
+	memoryPerRequest        = 192 << 10
+	memoryPerWaitingRequest = 512 << 10
+	memoryPerCompressor     = 32 << 20
+	memoryPerBufferedByte   = 16
+	memoryPerWindowByte     = 4096
 )
 
-// limits are the bounds that follow the machine, or that tests shorten.
+// limits holds the ingress's quotas, which scale with the machine's memory, and its timeouts, which tests shorten.
 type limits struct {
 	connections int
 	requests    int
-	waiting     int // requests for a server, until their response begins
+	waiting     int // requests that wait for an upstream's response to begin
 	held        int
 	compressing int
-	window      int           // bytes that a peer of HTTP/2 may send ahead
-	buffered    int           // bytes of spools in memory
-	spooled     int           // and on disk
-	queue       time.Duration // for a slot of max_requests
-	abandoned   time.Duration // for which a request keeps its slot after its visitor has left
-	crossing    time.Duration // for the close of an idle connection to pass the relays of a node
-	auth        time.Duration // for the whole answer of a forward authentication
-	header      time.Duration // for a handshake, and for a request's header
-	keepAlive   time.Duration // between a client's requests; above the 60 s of most balancers, so that they close first
-	client      time.Duration // of silence while the client has to send or read
-	response    time.Duration // of silence before the response begins
-	hold        time.Duration // for an instance
-	poolIdle    time.Duration // below the 2 s of gunicorn and the 5 s of Node.js, so that we close first
+	window      int           // HTTP/2 flow-control window, in bytes
+	buffered    int           // bytes of buffered bodies in memory
+	spooled     int           // bytes of buffered bodies on disk
+	queue       time.Duration // how long a request waits for a max_requests slot
+	abandoned   time.Duration // how long a request keeps its slot after its client has disconnected
+	crossing    time.Duration // how long the close of an idle upstream connection takes to pass a node's relays
+	auth        time.Duration // timeout for the whole response of a forward-auth server
+	header      time.Duration // timeout for a TLS handshake, and for reading a request's headers
+	keepAlive   time.Duration // idle time between a client's requests; above most load balancers' 60 s, so that they close first
+	client      time.Duration // how long a client may stall while it sends or receives
+	response    time.Duration // how long a service may be silent before its response begins
+	hold        time.Duration // how long a request waits for an instance to become reachable
+	poolIdle    time.Duration // idle time of upstream connections; below gunicorn's 2 s and Node.js's 5 s, so that the ingress closes first
 	poolAge     time.Duration
-	drain       time.Duration // for the last request of an idle connection, and for all of HTTP/3
+	drain       time.Duration // at shutdown, how long to wait for idle connections to send a last request, and for HTTP/3 to finish
 }
 
-// limitsFor returns the limits on a machine with so many bytes of memory.
-func limitsFor(memory int64) limits {
+// limitsForMemory returns the limits for a machine with the given bytes of memory.
+func limitsForMemory(memory int64) limits {
 	onePer := func(bytes, most int64) int { return int(min(memory/bytes, most)) }
 	l := limits{
 		connections: onePer(memoryPerConnection, maxConnections), requests: onePer(memoryPerRequest, maxConnections),
-		waiting: onePer(memoryPerWaiting, maxConnections), held: onePer(memoryPerWaiting, maxHeld),
-		compressing: onePer(memoryPerCompressor, maxCompressing), window: max(minWindow, onePer(memoryPerWindowByte, maxWindow)),
-		buffered: onePer(memoryPerBufferedByte, maxBuffered), spooled: maxSpooled,
+		waiting: onePer(memoryPerWaitingRequest, maxConnections), held: onePer(memoryPerWaitingRequest, maxRequestsAwaitingInstance),
+		compressing: onePer(memoryPerCompressor, maxConcurrentCompressions), window: max(minFlowWindowBytes, onePer(memoryPerWindowByte, maxFlowWindowBytes)),
+		buffered: onePer(memoryPerBufferedByte, maxSpoolMemoryBytes), spooled: maxSpoolDiskBytes,
 		header: 10 * time.Second, keepAlive: 2 * time.Minute, client: time.Minute, response: 5 * time.Minute, hold: time.Minute,
 		auth: 30 * time.Second, queue: 5 * time.Second, abandoned: 30 * time.Second, crossing: 25 * time.Millisecond,
 		poolIdle: time.Second, poolAge: routing.PoolAge, drain: 10 * time.Second,
 	}
 	var files unix.Rlimit
-	if unix.Getrlimit(unix.RLIMIT_NOFILE, &files) == nil { // an eighth is left for traffic between services
+	if unix.Getrlimit(unix.RLIMIT_NOFILE, &files) == nil { // leave an eighth of the file descriptors for traffic between services
 		l.connections = int(min(uint64(l.connections), files.Cur/8*5))
 		l.requests = int(min(uint64(l.requests), files.Cur/4))
 	}

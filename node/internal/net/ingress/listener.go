@@ -16,51 +16,51 @@ import (
 	"github.com/isonomia-mesh/isonomia/internal/net/routing"
 )
 
-// What a connection beyond the limit gets.
+// The raw responses that a client gets when the connection limit is reached.
 const (
-	plainRefusal = "HTTP/1.1 503 Service Unavailable\r\nConnection: close\r\nRetry-After: 5\r\nContent-Length: 22\r\n\r\nToo many connections.\n"
-	tlsRefusal   = "\x15\x03\x03\x00\x02\x02\x50" // the alert "internal error"; a handshake would cost too much
+	httpOverloadResponse = "HTTP/1.1 503 Service Unavailable\r\nConnection: close\r\nRetry-After: 5\r\nContent-Length: 22\r\n\r\nToo many connections.\n"
+	tlsOverloadAlert     = "\x15\x03\x03\x00\x02\x02\x50" // the TLS alert "internal error"; a handshake would cost too much
 )
 
-// listener admits TCP connections within the quota.
-type listener struct {
+// limitedListener accepts TCP connections while the connection quota has room, and refuses the others.
+type limitedListener struct {
 	net.Listener
 	server  *Server
 	refusal string
 }
 
-func (l *listener) Accept() (net.Conn, error) {
+func (l *limitedListener) Accept() (net.Conn, error) {
 	for {
 		c, err := l.Listener.Accept()
 		if err != nil {
 			return nil, err
 		}
-		s, peer := l.server, addrPort(c.RemoteAddr()).Addr()
-		if s.connections.take(holder{client: peer}) {
-			from := s.newOrigin(routing.Connection{From: addrPort(c.RemoteAddr()), To: addrPort(c.LocalAddr())})
+		s, peer := l.server, normalizedAddrPort(c.RemoteAddr()).Addr()
+		if s.connections.tryAcquire(quotaAccount{client: peer}) {
+			from := s.newOrigin(routing.Connection{From: normalizedAddrPort(c.RemoteAddr()), To: normalizedAddrPort(c.LocalAddr())})
 			return &clientConn{Conn: c, origin: from, quota: s.connections, proxySites: s.sites.Load()}, nil
 		}
-		s.counters.refused(accesslog.TooManyConnections)
-		_, _ = io.WriteString(c, l.refusal) // fits the empty buffer
+		s.counters.countRefusal(accesslog.TooManyConnections)
+		_, _ = io.WriteString(c, l.refusal) // cannot block, because it fits into the empty socket buffer
 		c.Close()
 	}
 }
 
-// clientConn is an admitted TCP connection.
+// clientConn is an accepted TCP connection that counts against the connection quota.
 type clientConn struct {
 	net.Conn
-	origin     origin
-	quota      *quota
+	origin     connOrigin
+	quota      *fairQuota
 	closed     atomic.Bool
-	proxySites *sites        // decide whether a PROXY header may come first; nil after the first read
-	ahead      *bufio.Reader // what was read beyond that header
+	proxySites *siteIndex    // the sites that decide whether a PROXY protocol header is accepted; nil after the first read
+	ahead      *bufio.Reader // bytes that were read past the PROXY header
 }
 
-// Read takes the PROXY header here and not in Accept, so it delays nobody else, and has the deadline of the handshake.
+// Read parses a PROXY protocol header on the first call. Unlike Accept, it then delays no other client, and the handshake's deadline applies.
 func (c *clientConn) Read(b []byte) (int, error) {
 	sites := c.proxySites
 	c.proxySites = nil
-	if sites != nil && sites.takesProxyHeader(c.origin) {
+	if sites != nil && sites.acceptsProxyProtocol(c.origin) {
 		c.ahead = bufio.NewReader(c.Conn)
 		header, err := proxyproto.Read(c.ahead)
 		if err != nil && !errors.Is(err, proxyproto.ErrNoProxyProtocol) {
@@ -69,7 +69,7 @@ func (c *clientConn) Read(b []byte) (int, error) {
 			return 0, err
 		}
 		if err == nil && header.Command.IsProxy() {
-			c.origin.proxied = addrPort(header.SourceAddr).Addr()
+			c.origin.proxied = normalizedAddrPort(header.SourceAddr).Addr()
 		}
 	}
 	if c.ahead != nil && c.ahead.Buffered() > 0 {
@@ -83,7 +83,7 @@ func (c *clientConn) CloseWrite() error { return closeWrite(c.Conn) }
 
 func (c *clientConn) Close() error {
 	if !c.closed.Swap(true) {
-		c.quota.release(holder{client: c.origin.peer})
+		c.quota.release(quotaAccount{client: c.origin.peer})
 	}
 	return c.Conn.Close()
 }
@@ -95,18 +95,18 @@ func closeWrite(c net.Conn) error {
 	return errors.ErrUnsupported
 }
 
-func withOrigin(ctx context.Context, c net.Conn) context.Context {
+func contextWithOrigin(ctx context.Context, c net.Conn) context.Context {
 	secure, isTLS := c.(*tls.Conn)
 	if isTLS {
 		c = secure.NetConn()
 	}
 	from := &c.(*clientConn).origin
 	from.tls = isTLS
-	return context.WithValue(ctx, originKey{}, from)
+	return context.WithValue(ctx, connOriginKey{}, from)
 }
 
-// addrPort returns an address in the form that prefixes match: without a zone, and IPv4 as such.
-func addrPort(a net.Addr) netip.AddrPort {
+// normalizedAddrPort converts an address to the form that netip.Prefix matches: without an IPv6 zone, and with IPv4 unmapped.
+func normalizedAddrPort(a net.Addr) netip.AddrPort {
 	ip, ok := a.(interface{ AddrPort() netip.AddrPort })
 	if !ok {
 		return netip.AddrPort{}

@@ -162,7 +162,7 @@ func TestRequestHeaders(t *testing.T) {
 func TestUpstreamsWithHTTPS(t *testing.T) {
 	t.Parallel()
 	f, server := start(t, says("plain")), httptest.NewUnstartedServer(says("secure"))
-	server.Config.ErrorLog = silent
+	server.Config.ErrorLog = discardLog
 	server.StartTLS()
 	defer server.Close()
 	address, ca := server.Listener.Addr().String(), string(pem.EncodeToMemory(&pem.Block{Type: "CERTIFICATE", Bytes: server.Certificate().Raw}))
@@ -193,6 +193,6 @@ func TestWhereANameMayLead(t *testing.T) {
 	for pair, want := range map[[2]string]bool{
 		{"nas.test", "192.0.2.1:80"}: true, {"nas.test", "127.0.0.1:80"}: false, {"nas.test", "[fe80::1]:80"}: false, {"localhost", "[::1]:80"}: true,
 	} {
-		equal(t, fmt.Sprint(pair), checkResolved(pair[0], pair[1]) == nil, want)
+		equal(t, fmt.Sprint(pair), checkResolvedAddress(pair[0], pair[1]) == nil, want)
 	}
 }

@@ -6,31 +6,31 @@ import (
 	"strings"
 )
 
-// match is what a site makes of a request's path.
-type match struct {
-	rule *rule  // nil if none matches
-	rest string // what follows its prefix, as the client wrote it
-	// guards are the rules under which some service might read the path. The request must pass them all.
-	guards []*rule
+// pathMatch is the result of matching a request path against a site's rules.
+type pathMatch struct {
+	rule *pathRule // the rule that serves the path; nil if none matches
+	rest string    // the path after the rule's prefix, as the client wrote it
+	// guards are all rules that could apply, depending on how a service normalises the path. The request must pass the access checks of each.
+	guards []*pathRule
 }
 
-// match takes a path as the client wrote it. It is not ok if ".." could lead from one rule to another.
-func (s *site) match(path string) (m match, ok bool) {
+// match finds the rules for a raw request path. ok is false if the path contains "..", which could escape from one rule to another.
+func (s *site) match(path string) (m pathMatch, ok bool) {
 	if len(s.rules) == 1 && s.rules[0].ignoresPath() {
-		return match{s.rules[0], path, s.rules}, true
+		return pathMatch{s.rules[0], path, s.rules}, true
 	}
-	readings, ok := looseReadings(path)
+	readings, ok := lenientParses(path)
 	if !ok {
-		return match{}, false
+		return pathMatch{}, false
 	}
-	certain := 0 // so many segments mean the same to every service
+	certain := 0 // number of leading path segments that every service parses the same way
 	for _, r := range s.rules {
-		if rest, found := r.cut(path); found {
+		if rest, found := r.cutPrefix(path); found {
 			if m.rule == nil {
 				m.rule, m.rest = r, rest
 			}
-			if r.Exact && path == r.escaped+r.finalSlash() {
-				certain = len(r.loose) + 1 // also that none follows
+			if r.Exact && path == r.escaped+r.trailingSlash() {
+				certain = len(r.loose) + 1 // one more, because it is also certain that no segment follows
 				break
 			}
 			if path[:len(path)-len(rest)] == r.escaped {
@@ -40,15 +40,15 @@ func (s *site) match(path string) (m match, ok bool) {
 		}
 	}
 	for _, r := range s.rules {
-		if r == m.rule || len(r.loose) >= certain && slices.ContainsFunc(readings, r.covers) {
+		if r == m.rule || len(r.loose) >= certain && slices.ContainsFunc(readings, r.matchesSegments) {
 			m.guards = append(m.guards, r)
 		}
 	}
 	return m, true
 }
 
-// cut removes the rule's prefix from a path. As in RFC 3986, %61 is "a", but %2F is no separator.
-func (r *rule) cut(path string) (rest string, found bool) {
+// cutPrefix removes the rule's prefix from a path. As in RFC 3986, %61 equals "a", but %2F is not a separator.
+func (r *pathRule) cutPrefix(path string) (rest string, found bool) {
 	for _, want := range r.segments {
 		if path == "" {
 			return "", false
@@ -60,32 +60,32 @@ func (r *rule) cut(path string) (rest string, found bool) {
 		path = path[1+len(segment):]
 	}
 	if r.Exact {
-		return "", path == r.finalSlash()
+		return "", path == r.trailingSlash()
 	}
 	return path, true
 }
 
-// ignoresPath reports whether all paths are the same to the rule. A server that authenticates may have rules for them.
-func (r *rule) ignoresPath() bool { return r.escaped == "" && !r.Exact && r.Auth == nil }
+// ignoresPath reports whether the rule treats all paths alike. A rule with forward auth does not, because the auth server may have per-path rules.
+func (r *pathRule) ignoresPath() bool { return r.escaped == "" && !r.Exact && r.Auth == nil }
 
-func (r *rule) finalSlash() string {
+func (r *pathRule) trailingSlash() string {
 	if strings.HasSuffix(r.Prefix, "/") {
 		return "/"
 	}
 	return ""
 }
 
-func (r *rule) covers(reading []string) bool {
+func (r *pathRule) matchesSegments(reading []string) bool {
 	if r.Exact {
 		return slices.Equal(reading, r.loose)
 	}
 	return len(reading) >= len(r.loose) && slices.Equal(reading[:len(r.loose)], r.loose)
 }
 
-// looseReadings returns the segments that the most forgiving services find in a path.
-func looseReadings(path string) (readings [][]string, ok bool) {
+// lenientParses returns each list of segments into which a lenient service might parse a path. ok is false if any contains "..".
+func lenientParses(path string) (readings [][]string, ok bool) {
 	spellings := []string{path}
-	if strings.Contains(path, ";") { // servlet containers drop parameters before they decode
+	if strings.Contains(path, ";") { // servlet containers drop ";" parameters before they decode the path
 		segments := strings.Split(path, "/")
 		for i := range segments {
 			segments[i], _, _ = strings.Cut(segments[i], ";")
@@ -100,7 +100,7 @@ func looseReadings(path string) (readings [][]string, ok bool) {
 		}
 	}
 	for _, spelling := range spellings {
-		segments, ok := looseSegments(spelling)
+		segments, ok := lenientSegments(spelling)
 		if !ok {
 			return nil, false
 		}
@@ -109,8 +109,9 @@ func looseReadings(path string) (readings [][]string, ok bool) {
 	return readings, true
 }
 
-// looseSegments decodes twice, splits at both kinds of slash, and ignores case, parameters, padding and empty segments.
-func looseSegments(path string) (segments []string, ok bool) {
+// lenientSegments splits a path as a very lenient server would: it decodes twice, splits at "/" and "\", and ignores case, parameters, padding and
+// empty segments.
+func lenientSegments(path string) (segments []string, ok bool) {
 	path = strings.ToLower(strings.ToUpper(unescape(unescape(path))))
 	for segment := range strings.FieldsFuncSeq(path, func(r rune) bool { return r == '/' || r == '\\' }) {
 		if i := strings.IndexAny(segment, ";?#\x00"); i >= 0 {
@@ -126,7 +127,7 @@ func looseSegments(path string) (segments []string, ok bool) {
 	return segments, true
 }
 
-// unescape decodes percent signs, and keeps those that encode nothing.
+// unescape decodes percent escapes, and leaves invalid escapes as they are.
 func unescape(text string) string {
 	if !strings.Contains(text, "%") {
 		return text
@@ -144,13 +145,13 @@ func unescape(text string) string {
 	return string(decoded)
 }
 
-// location returns where a rule with a redirect leads, without the query.
-func (m match) location() string {
+// redirectLocation returns the target URL of a redirect rule, without the query.
+func (m pathMatch) redirectLocation() string {
 	if m.rest == "" || m.rest == "/" && m.rule.escaped == "" {
 		return m.rule.Redirect
 	}
 	if base := strings.TrimSuffix(m.rule.Redirect, "/"); base != "" {
 		return base + m.rest
 	}
-	return "/" + strings.TrimLeft(m.rest, `/\`) // two slashes would name another host
+	return "/" + strings.TrimLeft(m.rest, `/\`) // a URL that starts with two slashes would name another host
 }

@@ -14,11 +14,11 @@ import (
 )
 
 const (
-	sweepInterval          = 100 * time.Millisecond
-	lastWords              = 5 * time.Second
-	maxResponseHeaderBytes = 1 << 20
-	// signOfLife is for how long a response shows that its node is alive.
-	signOfLife = 20 * time.Millisecond
+	poolCleanupInterval            = 100 * time.Millisecond
+	responseAfterWriteErrorTimeout = 5 * time.Second
+	maxResponseHeaderBytes         = 1 << 20
+	// recentResponseWindow is how long a response counts as proof that its node is alive.
+	recentResponseWindow = 20 * time.Millisecond
 )
 
 type poolKey struct {
@@ -27,29 +27,29 @@ type poolKey struct {
 	sibling routing.Sibling
 }
 
-// pool has the connections to one upstream. That of http.Transport cannot bound their age.
-type pool struct {
+// connPool holds the connections to one upstream. The pool of http.Transport is not used, because it cannot limit a connection's age.
+type connPool struct {
 	poolKey
 	idleTimeout time.Duration
-	inFlight    int // requests, also those that still dial
+	inFlight    int // running requests, including those that are still dialing
 	avoidUntil  time.Time
-	open        []*upstreamConn // those that may take a request, the last used last
+	open        []*upstreamConn // connections that can take a request, the most recently used last
 }
 
-// upstreamConn is a connection to an instance. With HTTP/2 several requests share it.
+// upstreamConn is an HTTP connection to a service instance. With HTTP/2, several requests share it.
 type upstreamConn struct {
 	*http.ClientConn
 	socket   *upstreamSocket
-	pool     *pool
+	pool     *connPool
 	upstream routing.Upstream
-	dialTook time.Duration // at least a round trip
+	dialTook time.Duration // an upper bound of the round-trip time
 	expires  time.Time
 	lastUsed time.Time
 	requests int
-	retired  bool // it is closed after its last request
+	retired  bool // takes no new requests, and is closed after the last one
 }
 
-// upstreamSocket counts writes and notes its end, which shows whether an instance may have seen a request.
+// upstreamSocket counts writes and records the first error, which together show whether the instance may have received a request.
 type upstreamSocket struct {
 	net.Conn
 	writes  atomic.Int64
@@ -58,13 +58,14 @@ type upstreamSocket struct {
 	closing sync.Once
 }
 
-// Write delays an error until the reader is done. A service may refuse an upload and close, and the transport would drop that response.
+// Write delays returning an error until the response has been read. A service may reject an upload and close, and the transport would discard that
+// response.
 func (s *upstreamSocket) Write(b []byte) (int, error) {
 	s.writes.Add(1)
 	n, err := s.Conn.Write(b)
 	if err != nil {
-		s.note(err)
-		wait.For(context.Background(), lastWords, s.closed)
+		s.recordError(err)
+		wait.For(context.Background(), responseAfterWriteErrorTimeout, s.closed)
 	}
 	return n, err
 }
@@ -72,13 +73,13 @@ func (s *upstreamSocket) Write(b []byte) (int, error) {
 func (s *upstreamSocket) Read(b []byte) (int, error) {
 	n, err := s.Conn.Read(b)
 	if err != nil {
-		s.note(err)
+		s.recordError(err)
 	}
 	return n, err
 }
 
-// note keeps the first error, unless the transport has caused it by closing.
-func (s *upstreamSocket) note(err error) {
+// recordError stores the socket's first error, unless the transport caused it by closing the socket.
+func (s *upstreamSocket) recordError(err error) {
 	select {
 	case <-s.closed:
 	default:
@@ -86,7 +87,7 @@ func (s *upstreamSocket) note(err error) {
 	}
 }
 
-func (s *upstreamSocket) failure() error {
+func (s *upstreamSocket) firstError() error {
 	if err := s.failed.Load(); err != nil {
 		return *err
 	}
@@ -100,19 +101,19 @@ func (s *upstreamSocket) Close() error {
 
 func (s *upstreamSocket) CloseWrite() error { return closeWrite(s.Conn) }
 
-// pool returns the pool for a key, perhaps a new one. b.mu is held.
-func (b *balancer) pool(key poolKey) *pool {
+// poolFor returns the connection pool for key, and creates it if needed. The caller must hold b.mu.
+func (b *balancer) poolFor(key poolKey) *connPool {
 	p := b.pools[key]
 	if p == nil {
-		p = &pool{poolKey: key, idleTimeout: b.limits.poolIdle}
+		p = &connPool{poolKey: key, idleTimeout: b.limits.poolIdle}
 		b.pools[key] = p
 	}
 	return p
 }
 
-func (p *pool) take(u routing.Upstream, now time.Time) *upstreamConn {
+func (p *connPool) takeConn(u routing.Upstream, now time.Time) *upstreamConn {
 	for i, c := range slices.Backward(p.open) {
-		usable := c.current(u, now) && c.Reserve() == nil
+		usable := c.isReusableFor(u, now) && c.Reserve() == nil
 		if !usable || !p.h2c {
 			p.open = slices.Delete(p.open, i, i+1)
 		}
@@ -120,38 +121,38 @@ func (p *pool) take(u routing.Upstream, now time.Time) *upstreamConn {
 			c.requests++
 			return c
 		}
-		c.retire()
+		c.closeWhenIdle()
 	}
 	return nil
 }
 
-// retireSilent closes the connection that take would return, if that has given no sign of life. It reports whether it did.
-func (p *pool) retireSilent(now time.Time) bool {
+// retireIfNotRecentlyUsed closes the connection that takeConn would return, unless it has just received a response. It reports whether it closed one.
+func (p *connPool) retireIfNotRecentlyUsed(now time.Time) bool {
 	last := len(p.open) - 1
-	if p.h2c || last < 0 || now.Sub(p.open[last].lastUsed) < signOfLife {
+	if p.h2c || last < 0 || now.Sub(p.open[last].lastUsed) < recentResponseWindow {
 		return false
 	}
-	p.open[last].retire()
+	p.open[last].closeWhenIdle()
 	p.open = p.open[:last]
 	return true
 }
 
-// current reports whether the connection may carry another request to u.
-func (c *upstreamConn) current(u routing.Upstream, now time.Time) bool {
-	return c.leadsTo(u) && now.Before(c.expires) && (c.requests > 0 || now.Sub(c.lastUsed) < c.pool.idleTimeout)
+// isReusableFor reports whether the connection may carry another request to u.
+func (c *upstreamConn) isReusableFor(u routing.Upstream, now time.Time) bool {
+	return c.isConnectedTo(u) && now.Before(c.expires) && (c.requests > 0 || now.Sub(c.lastUsed) < c.pool.idleTimeout)
 }
 
-func (c *upstreamConn) retire() {
+func (c *upstreamConn) closeWhenIdle() {
 	if c.retired = true; c.requests == 0 {
-		go func() { // closing TLS may block
+		go func() { // in a goroutine, because closing a TLS connection may block
 			c.Close()
-			c.socket.Close() // after an upgrade the ClientConn no longer owns it
+			c.socket.Close() // after a protocol upgrade, the ClientConn no longer owns the socket
 		}()
 	}
 }
 
-// dial opens a connection for a request that choose has counted.
-func (b *balancer) dial(ctx context.Context, p *pool, u routing.Upstream) (*upstreamConn, error) {
+// dial opens a connection for a request that pickUpstream has already counted as in flight.
+func (b *balancer) dial(ctx context.Context, p *connPool, u routing.Upstream) (*upstreamConn, error) {
 	c := &upstreamConn{socket: &upstreamSocket{closed: make(chan struct{})}, pool: p, upstream: u, requests: 1}
 	transport := &http.Transport{
 		DisableCompression: true, MaxResponseHeaderBytes: maxResponseHeaderBytes, Protocols: new(http.Protocols),
@@ -159,7 +160,7 @@ func (b *balancer) dial(ctx context.Context, p *pool, u routing.Upstream) (*upst
 		DialContext: func(ctx context.Context, _, _ string) (_ net.Conn, err error) {
 			ctx, cancel := context.WithTimeout(ctx, dialTimeout)
 			defer cancel()
-			c.socket.Conn, err = b.open(ctx, p.destination, u)
+			c.socket.Conn, err = b.dialDestination(ctx, p.destination, u)
 			return c.socket, err
 		},
 	}
@@ -172,10 +173,10 @@ func (b *balancer) dial(ctx context.Context, p *pool, u routing.Upstream) (*upst
 
 	b.mu.Lock()
 	defer b.mu.Unlock()
-	b.sweepLater()
+	b.scheduleCleanup()
 	if err != nil {
 		if p.inFlight--; ctx.Err() == nil {
-			p.avoidUntil = time.Now().Add(avoidFor)
+			p.avoidUntil = time.Now().Add(unreachablePenalty)
 		}
 		return nil, err
 	}
@@ -194,40 +195,40 @@ func (b *balancer) release(c *upstreamConn) {
 	p.inFlight--
 	c.requests--
 	c.lastUsed = now
-	b.sweepLater()
+	b.scheduleCleanup()
 	if c.retired || spent {
-		c.retire()
+		c.closeWhenIdle()
 	} else if !p.h2c {
 		p.open = append(p.open, c)
 	}
 }
 
-// sweep closes the connections that no request will use. They would keep an instance from stopping or sleeping.
-func (b *balancer) sweep() {
+// closeStaleConns closes the pooled connections that no request will use again. They would keep an instance from stopping or sleeping.
+func (b *balancer) closeStaleConns() {
 	b.mu.Lock()
 	defer b.mu.Unlock()
-	b.sweepDue = false
+	b.cleanupScheduled = false
 	now := time.Now()
 	for key, p := range b.pools {
 		route, _, _ := b.route(p.destination)
 		p.open = slices.DeleteFunc(p.open, func(c *upstreamConn) bool {
-			if !slices.ContainsFunc(route.Upstreams, func(u routing.Upstream) bool { return c.current(u, now) }) {
-				c.retire()
+			if !slices.ContainsFunc(route.Upstreams, func(u routing.Upstream) bool { return c.isReusableFor(u, now) }) {
+				c.closeWhenIdle()
 			}
 			return c.retired
 		})
 		if len(p.open) > 0 || now.Before(p.avoidUntil) {
-			b.sweepLater()
+			b.scheduleCleanup()
 		} else if p.inFlight == 0 {
 			delete(b.pools, key)
 		}
 	}
 }
 
-// sweepLater needs b.mu.
-func (b *balancer) sweepLater() {
-	if !b.sweepDue {
-		b.sweepDue = true
-		time.AfterFunc(sweepInterval, b.sweep)
+// scheduleCleanup makes sure that closeStaleConns runs soon. The caller must hold b.mu.
+func (b *balancer) scheduleCleanup() {
+	if !b.cleanupScheduled {
+		b.cleanupScheduled = true
+		time.AfterFunc(poolCleanupInterval, b.closeStaleConns)
 	}
 }

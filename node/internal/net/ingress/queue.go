@@ -14,54 +14,54 @@ import (
 	"github.com/isonomia-mesh/isonomia/model/state"
 )
 
-// overloadLasts is for how long a queue serves its newest request first, after its oldest has waited in vain. In the order of
-// arrival, the instances would work only for visitors who are about to leave, and still do so after the spike.
-const overloadLasts = time.Second
+// lifoPeriod is how long a queue serves its newest request first, after its oldest request has timed out. In arrival order, an overloaded service
+// would work only for clients that are about to give up, even after the spike.
+const lifoPeriod = time.Second
 
 var errRouteChanged = errors.New("the route has changed")
 
-// queueKey names the requests that count together for max_requests, whatever their host and path.
+// queueKey identifies the requests that share one max_requests limit, regardless of their host and path.
 type queueKey struct {
 	target  routing.Target
 	outside string
 	limit   int
 }
 
-// instanceKey has the version, so that requests which hang at an instance do not count for its successor.
+// instanceKey includes the version, so that requests that hang at an old instance do not count against its replacement.
 type instanceKey struct {
 	node    string
 	sibling routing.Sibling
 	version string
 }
 
-// queue has the slots of a service's instances, and the requests that wait for one.
-type queue struct {
-	taken    map[instanceKey]int
-	waiting  []*ticket // the oldest first
-	lastLoss time.Time
+// slotQueue counts the max_requests slots in use at each instance of a service, and holds the requests that wait for a slot.
+type slotQueue struct {
+	taken       map[instanceKey]int
+	waiting     []*slotRequest // oldest first
+	lastTimeout time.Time
 }
 
-// ticket is a request's claim to a slot at any of some instances.
-type ticket struct {
-	instances []instanceKey // the best first
+// slotRequest is a request's place in a slotQueue. It accepts a slot at any of the listed instances.
+type slotRequest struct {
+	instances []instanceKey // best first
 	since     time.Time
 	called    chan struct{}
-	got       int // an index of instances, once called is closed
+	got       int // index into instances of the granted slot; valid once called is closed
 }
 
-// queues enforce max_requests among the requests of this proxy.
-type queues struct {
+// slotQueues enforces max_requests. Each proxy counts only its own requests.
+type slotQueues struct {
 	mu  sync.Mutex
-	all map[queueKey]*queue // those with a slot taken
+	all map[queueKey]*slotQueue // only the queues in which a slot is taken
 }
 
-// enter reports whether the ticket has got a slot. Otherwise it waits, and the caller must call leave.
-func (qs *queues) enter(key queueKey, t *ticket) bool {
+// acquireOrEnqueue takes a free slot for t and returns true. Otherwise it queues t, and the caller must later call dequeue.
+func (qs *slotQueues) acquireOrEnqueue(key queueKey, t *slotRequest) bool {
 	qs.mu.Lock()
 	defer qs.mu.Unlock()
 	q := qs.all[key]
 	if q == nil {
-		q = &queue{taken: map[instanceKey]int{}}
+		q = &slotQueue{taken: map[instanceKey]int{}}
 		qs.all[key] = q
 	}
 	t.got = slices.IndexFunc(t.instances, func(in instanceKey) bool { return q.taken[in] < key.limit })
@@ -70,13 +70,13 @@ func (qs *queues) enter(key queueKey, t *ticket) bool {
 		return true
 	}
 	t.called = make(chan struct{})
-	place, _ := slices.BinarySearchFunc(q.waiting, t.since, func(other *ticket, since time.Time) int { return other.since.Compare(since) })
+	place, _ := slices.BinarySearchFunc(q.waiting, t.since, func(other *slotRequest, since time.Time) int { return other.since.Compare(since) })
 	q.waiting = slices.Insert(q.waiting, place, t)
 	return false
 }
 
-// leave ends a ticket's wait, and reports whether it has got a slot.
-func (qs *queues) leave(key queueKey, t *ticket, givesUp bool, now time.Time) bool {
+// dequeue stops t from waiting, and reports whether t was granted a slot meanwhile.
+func (qs *slotQueues) dequeue(key queueKey, t *slotRequest, givesUp bool, now time.Time) bool {
 	qs.mu.Lock()
 	defer qs.mu.Unlock()
 	if t.got >= 0 {
@@ -85,19 +85,19 @@ func (qs *queues) leave(key queueKey, t *ticket, givesUp bool, now time.Time) bo
 	q := qs.all[key]
 	place := slices.Index(q.waiting, t)
 	if givesUp && place == 0 {
-		q.lastLoss = now
+		q.lastTimeout = now
 	}
 	q.waiting = slices.Delete(q.waiting, place, place+1)
 	return false
 }
 
-// release passes a slot on to a request that waits for it, or frees it.
-func (qs *queues) release(key queueKey, in instanceKey, now time.Time) {
+// release hands a slot to a request that waits for this instance, or frees the slot if none waits.
+func (qs *slotQueues) release(key queueKey, in instanceKey, now time.Time) {
 	qs.mu.Lock()
 	defer qs.mu.Unlock()
 	q := qs.all[key]
 	order := slices.All(q.waiting)
-	if now.Sub(q.lastLoss) < overloadLasts {
+	if now.Sub(q.lastTimeout) < lifoPeriod {
 		order = slices.Backward(q.waiting)
 	}
 	for place, t := range order {
@@ -107,33 +107,33 @@ func (qs *queues) release(key queueKey, in instanceKey, now time.Time) {
 			return
 		}
 	}
-	if subtract(q.taken, in, 1); len(q.taken) == 0 {
+	if decrementCount(q.taken, in, 1); len(q.taken) == 0 {
 		delete(qs.all, key)
 	}
 }
 
-// takeSlot waits for a slot at one of the best upstreams, and returns that one. release may be called more than once.
-func (b *balancer) takeSlot(ctx context.Context, s *search, upstreams []routing.Upstream, changed <-chan struct{}) (_ routing.Upstream, release func(), _ error) {
+// takeSlot waits for a max_requests slot at one of the best upstreams, and returns that upstream. release may be called more than once.
+func (b *balancer) takeSlot(ctx context.Context, s *upstreamSelection, upstreams []routing.Upstream, changed <-chan struct{}) (_ routing.Upstream, release func(), _ error) {
 	if s.queuedSince.IsZero() {
 		s.queuedSince = time.Now()
 	}
 	key := queueKey{s.target, s.outside, s.maxRequests}
-	best, unreachable := b.equallyGood(s, upstreams)
-	t := &ticket{since: s.queuedSince}
+	best, unreachable := b.acceptableUpstreams(s, upstreams)
+	t := &slotRequest{since: s.queuedSince}
 	for _, u := range best {
 		t.instances = append(t.instances, instanceKey{u.Node, u.Sibling, u.Version})
 	}
 	s.outage = s.outage || unreachable
-	if !b.queues.enter(key, t) {
+	if !b.queues.acquireOrEnqueue(key, t) {
 		s.upload.readAhead()
 		deadline := s.queueDeadline(b.limits)
 		wait.Until(ctx, deadline, t.called, changed)
 		now := time.Now()
 		givesUp := ctx.Err() != nil || !now.Before(deadline)
-		switch called := b.queues.leave(key, t, givesUp, now); {
+		switch called := b.queues.dequeue(key, t, givesUp, now); {
 		case called:
 		case givesUp:
-			return routing.Upstream{}, nil, errBusy // unless the context has a better reason
+			return routing.Upstream{}, nil, errBusy // if the context was cancelled with a cause, the client sees that cause instead
 		default:
 			return routing.Upstream{}, nil, errRouteChanged
 		}
@@ -141,28 +141,28 @@ func (b *balancer) takeSlot(ctx context.Context, s *search, upstreams []routing.
 	return best[t.got], sync.OnceFunc(func() { b.queues.release(key, t.instances[t.got], time.Now()) }), nil
 }
 
-// queueDeadline gives more time to the requests that an outage has piled up. They are no spike.
-func (s *search) queueDeadline(l limits) time.Time {
+// queueDeadline returns when a queued request gives up. Requests that piled up during an outage get more time than those of a load spike.
+func (s *upstreamSelection) queueDeadline(l limits) time.Time {
 	if s.outage {
 		return s.queuedSince.Add(l.hold)
 	}
 	return s.queuedSince.Add(l.queue)
 }
 
-// equallyGood returns the best upstream, and then those that differ only in load and distance. A request rather waits than goes
-// to an ill instance, or loses its session.
-func (b *balancer) equallyGood(s *search, upstreams []routing.Upstream) (best []routing.Upstream, unreachable bool) {
+// acceptableUpstreams returns the best upstream, followed by those that are worse only in load or distance. A request waits for these rather than
+// going to an unhealthy instance or losing its session affinity.
+func (b *balancer) acceptableUpstreams(s *upstreamSelection, upstreams []routing.Upstream) (best []routing.Upstream, unreachable bool) {
 	now := time.Now()
-	ranks := map[routing.Upstream]rank{}
+	ranks := map[routing.Upstream]upstreamRank{}
 	unreachable = true
 	b.mu.Lock()
 	for i, u := range upstreams {
-		p := b.pool(poolKey{s.destination, u.Node, u.Sibling})
+		p := b.poolFor(poolKey{s.destination, u.Node, u.Sibling})
 		avoided := now.Before(p.avoidUntil)
 		ranks[u] = s.rank(i, u, p.inFlight, avoided)
 		unreachable = unreachable && avoided
 	}
-	b.sweepLater()
+	b.scheduleCleanup()
 	b.mu.Unlock()
 	best = slices.Clone(upstreams)
 	rand.Shuffle(len(best), reflect.Swapper(best))

@@ -18,23 +18,23 @@ import (
 )
 
 const (
-	initialPacketSize = 1200 // quic-go's default does not fit through tunnels such as Tailscale
-	// unverifiedShare is the part of all connections that may come from addresses which could be forged.
-	unverifiedShare = 32
-	defaultAltSvc   = `h3=":443"`
+	initialPacketSize = 1200 // quic-go's default packet size does not fit through tunnels such as Tailscale
+	// Once 1/unverifiedConnDivisor of the connection limit is in use, new QUIC clients must prove their source address, which could be forged.
+	unverifiedConnDivisor = 32
+	defaultAltSvc         = `h3=":443"`
 )
 
-// ServeQUIC serves HTTP/3 until socket is closed, or Shutdown has drained it.
+// ServeQUIC serves HTTP/3 until socket is closed, or until Shutdown has drained its connections.
 func (s *Server) ServeQUIC(socket net.PacketConn) error {
 	s.serving.RLock()
 	defer s.serving.RUnlock()
-	// No stateless resets: while two proxies read one socket, each would end the other's connections.
+	// Stateless resets stay off: while an old and a new proxy read the same socket, each would reset the other's connections.
 	transport := &quic.Transport{
 		Conn: socket,
 		ConnContext: func(ctx context.Context, client *quic.ClientInfo) (context.Context, error) {
-			return s.admitQUIC(ctx, client, addrPort(socket.LocalAddr()))
+			return s.admitQUIC(ctx, client, normalizedAddrPort(socket.LocalAddr()))
 		},
-		VerifySourceAddress: func(net.Addr) bool { return s.connections.used() > s.limits.connections/unverifiedShare },
+		VerifySourceAddress: func(net.Addr) bool { return s.connections.used() > s.limits.connections/unverifiedConnDivisor },
 	}
 	defer transport.Close()
 	window := uint64(s.limits.window)
@@ -46,7 +46,7 @@ func (s *Server) ServeQUIC(socket net.PacketConn) error {
 	if err != nil {
 		return fmt.Errorf("listen for HTTP/3: %w", err)
 	}
-	altSvc := fmt.Sprintf(`h3=":%d"`, addrPort(socket.LocalAddr()).Port())
+	altSvc := fmt.Sprintf(`h3=":%d"`, normalizedAddrPort(socket.LocalAddr()).Port())
 	s.altSvc.Store(&altSvc)
 	defer s.altSvc.CompareAndSwap(&altSvc, nil)
 
@@ -56,29 +56,30 @@ func (s *Server) ServeQUIC(socket net.PacketConn) error {
 
 	ctx, cancel := context.WithTimeout(s.running, s.limits.drain)
 	defer cancel()
-	_ = server.Shutdown(ctx) // cuts what is left
-	return unlessClosed(err)
+	_ = server.Shutdown(ctx) // closes the remaining connections when ctx ends
+	return ignoreClosedError(err)
 }
 
 func (s *Server) admitQUIC(ctx context.Context, client *quic.ClientInfo, local netip.AddrPort) (context.Context, error) {
-	peer := addrPort(client.RemoteAddr).Addr()
-	if !s.connections.take(holder{client: peer}) {
-		s.counters.refused(accesslog.TooManyConnections)
+	peer := normalizedAddrPort(client.RemoteAddr).Addr()
+	if !s.connections.tryAcquire(quotaAccount{client: peer}) {
+		s.counters.countRefusal(accesslog.TooManyConnections)
 		return nil, errors.New("too many connections")
 	}
-	context.AfterFunc(ctx, func() { s.connections.release(holder{client: peer}) })
-	from := s.newOrigin(routing.Connection{From: addrPort(client.RemoteAddr), To: local, Datagrams: true})
+	context.AfterFunc(ctx, func() { s.connections.release(quotaAccount{client: peer}) })
+	from := s.newOrigin(routing.Connection{From: normalizedAddrPort(client.RemoteAddr), To: local, Datagrams: true})
 	from.tls = true
-	return context.WithValue(ctx, originKey{}, &from), nil
+	return context.WithValue(ctx, connOriginKey{}, &from), nil
 }
 
-// afterHandshake asks for the sender before the first request, because by then the connection may have moved to another socket.
+// afterHandshake starts looking up which service opened the connection. By the first request, the QUIC connection may have migrated to another
+// socket.
 func (s *Server) afterHandshake(ctx context.Context, c *quic.Conn) context.Context {
-	go ctx.Value(originKey{}).(*origin).sender()
+	go ctx.Value(connOriginKey{}).(*connOrigin).sender()
 	return s.withIdleTimer(ctx, c)
 }
 
-// idleTimer closes a connection that has no request. That of http3 stops for a stream whose header never ends.
+// idleTimer closes an HTTP/3 connection that has no running request. The http3 package's own timer is stopped by a stream whose headers never end.
 type idleTimer struct {
 	mu       sync.Mutex
 	timer    *time.Timer

@@ -5,33 +5,33 @@ import (
 	"sync"
 )
 
-// holder is on whose account something is taken from a quota.
-type holder struct {
-	site   string // "" for a connection, which may be for any
+// quotaAccount identifies the site and client that are charged for a unit of a quota.
+type quotaAccount struct {
+	site   string // empty for a connection, which may carry requests for any site
 	client netip.Addr
-	shares bool // the node has other sites
+	shares bool // the node serves other sites too
 }
 
-// quota bounds a number of connections, requests or blocks, so that nobody can lock out the others. A site gets three quarters of
-// what the other sites leave. The last eighth of that is kept for its clients that have little.
-type quota struct {
+// fairQuota limits connections, requests or buffer blocks, so that no site or client can lock out the others. A site may use three quarters of what
+// the other sites leave free. The last eighth of that is reserved for clients that use little.
+type fairQuota struct {
 	limit int
 
 	mu       sync.Mutex
 	total    int
 	bySite   map[string]int
-	byClient map[holder]int
+	byClient map[quotaAccount]int
 }
 
-// modestShare is the part of a quota up to which a client has little.
-const modestShare = 256
+// A client counts as using little while it holds at most 1/lightClientDivisor of a quota.
+const lightClientDivisor = 256
 
-func newQuota(limit int) *quota {
-	return &quota{limit: limit, bySite: map[string]int{}, byClient: map[holder]int{}}
+func newFairQuota(limit int) *fairQuota {
+	return &fairQuota{limit: limit, bySite: map[string]int{}, byClient: map[quotaAccount]int{}}
 }
 
-func (q *quota) take(h holder) bool {
-	h.client = subscriber(h.client)
+func (q *fairQuota) tryAcquire(h quotaAccount) bool {
+	h.client = clientKey(h.client)
 	q.mu.Lock()
 	defer q.mu.Unlock()
 	taken := q.bySite[h.site]
@@ -39,7 +39,7 @@ func (q *quota) take(h holder) bool {
 	if h.shares {
 		share -= share / 4
 	}
-	if q.byClient[h] > q.limit/modestShare {
+	if q.byClient[h] > q.limit/lightClientDivisor {
 		share -= share / 8
 	}
 	if taken >= share {
@@ -51,33 +51,33 @@ func (q *quota) take(h holder) bool {
 	return true
 }
 
-func (q *quota) release(h holder) { q.releaseMany(h, 1) }
+func (q *fairQuota) release(h quotaAccount) { q.releaseMany(h, 1) }
 
-func (q *quota) releaseMany(h holder, n int) {
-	h.client = subscriber(h.client)
+func (q *fairQuota) releaseMany(h quotaAccount, n int) {
+	h.client = clientKey(h.client)
 	q.mu.Lock()
 	defer q.mu.Unlock()
 	q.total -= n
-	subtract(q.bySite, h.site, n)
-	subtract(q.byClient, h, n)
+	decrementCount(q.bySite, h.site, n)
+	decrementCount(q.byClient, h, n)
 }
 
-func subtract[K comparable](counts map[K]int, key K, n int) {
+func decrementCount[K comparable](counts map[K]int, key K, n int) {
 	if counts[key] -= n; counts[key] == 0 {
 		delete(counts, key)
 	}
 }
 
-func (q *quota) isScarce() bool { return q.used() > q.limit-q.limit/4 }
+func (q *fairQuota) isNearlyFull() bool { return q.used() > q.limit-q.limit/4 }
 
-func (q *quota) used() int {
+func (q *fairQuota) used() int {
 	q.mu.Lock()
 	defer q.mu.Unlock()
 	return q.total
 }
 
-// subscriber maps the addresses of an IPv6 network to one, since a single client has them all.
-func subscriber(a netip.Addr) netip.Addr {
+// clientKey reduces an IPv6 address to its /64 network, because a single client usually controls the whole network.
+func clientKey(a netip.Addr) netip.Addr {
 	if a.Is6() {
 		return netip.PrefixFrom(a, 64).Masked().Addr()
 	}

@@ -9,45 +9,46 @@ import (
 	"github.com/isonomia-mesh/isonomia/internal/net/accesslog"
 )
 
-// refusal is why a request did not get a service's whole response. Strangers read its text, so that names nothing internal.
-type refusal struct {
+// requestError is the reason why a request did not get a service's complete response. Its text is sent to clients, so it must reveal nothing
+// internal.
+type requestError struct {
 	status  int
 	failure accesslog.Failure
 	text    string
 }
 
-func (r *refusal) Error() string { return r.text }
+func (r *requestError) Error() string { return r.text }
 
 var (
-	errBadTarget         = &refusal{http.StatusBadRequest, accesslog.BadRequest, "The request's method, host or path is malformed."}
-	errDotSegment        = &refusal{http.StatusBadRequest, accesslog.BadRequest, `A path must not contain "..".`}
-	errBadBody           = &refusal{http.StatusBadRequest, accesslog.BadRequest, "The request's body is malformed or incomplete."}
-	errConnect           = &refusal{http.StatusNotImplemented, accesslog.BadRequest, "CONNECT is not supported."}
-	errUnknownHost       = &refusal{http.StatusNotFound, accesslog.UnknownHost, "No site has this host name."}
-	errUnknownPath       = &refusal{http.StatusNotFound, accesslog.UnknownPath, "Nothing is published at this path."}
-	errMisdirected       = &refusal{http.StatusMisdirectedRequest, accesslog.Misdirected, "This connection was opened for another site. Please send the request over a new connection."}
-	errNotAllowed        = &refusal{http.StatusForbidden, accesslog.NotAllowed, "Your address is not allowed here."}
-	errUnauthorized      = &refusal{http.StatusUnauthorized, accesslog.Unauthorized, "A user name and a password are required."}
-	errTooLarge          = &refusal{http.StatusRequestEntityTooLarge, accesslog.TooLarge, "The request's body is larger than this site accepts."}
-	errMaintenance       = &refusal{http.StatusServiceUnavailable, accesslog.Maintenance, "The site is down for maintenance."}
-	errOverloaded        = &refusal{http.StatusServiceUnavailable, accesslog.Overloaded, "Too many requests are in progress. Try again shortly."}
-	errBusy              = &refusal{http.StatusServiceUnavailable, accesslog.Overloaded, "The service is busy. Try again shortly."}
-	errUnavailable       = &refusal{http.StatusServiceUnavailable, accesslog.Unavailable, "The service is not running. Try again later."}
-	errUpstreamFailed    = &refusal{http.StatusBadGateway, accesslog.UpstreamFailed, "The service gave no valid response."}
-	errNotSynced         = &refusal{http.StatusBadGateway, accesslog.NotSynced, "The request was handled, but its changes may not have been saved."}
-	errUpstreamTimeout   = &refusal{http.StatusGatewayTimeout, accesslog.UpstreamTimeout, "The service did not respond in time."}
-	errClientTimeout     = &refusal{http.StatusRequestTimeout, accesslog.ClientTimeout, "The request's body did not arrive in time."}
-	errNoFile            = &refusal{http.StatusNotFound, accesslog.UnknownPath, "There is no such file."}
-	errReadOnly          = &refusal{http.StatusMethodNotAllowed, accesslog.BadRequest, "Files can only be read. This address accepts only GET and HEAD requests."}
-	errAuthFailed        = &refusal{http.StatusServiceUnavailable, accesslog.AuthFailed, "Your login cannot be checked now. Try again later."}
-	errForbiddenUpstream = &refusal{http.StatusServiceUnavailable, accesslog.Unavailable, "This machine may not connect to the site's server, because its administrator has not allowed that server."}
-	errLoop              = &refusal{http.StatusLoopDetected, accesslog.UpstreamFailed, "The request is in a loop: the site's upstream server points back to the site."}
-	errClientLeft        = &refusal{accesslog.StatusClientLeft, accesslog.ClientLeft, "The client closed the connection."}
+	errBadTarget         = &requestError{http.StatusBadRequest, accesslog.BadRequest, "The request's method, host or path is malformed."}
+	errDotSegment        = &requestError{http.StatusBadRequest, accesslog.BadRequest, `A path must not contain "..".`}
+	errBadBody           = &requestError{http.StatusBadRequest, accesslog.BadRequest, "The request's body is malformed or incomplete."}
+	errConnect           = &requestError{http.StatusNotImplemented, accesslog.BadRequest, "CONNECT is not supported."}
+	errUnknownHost       = &requestError{http.StatusNotFound, accesslog.UnknownHost, "No site has this host name."}
+	errUnknownPath       = &requestError{http.StatusNotFound, accesslog.UnknownPath, "Nothing is published at this path."}
+	errMisdirected       = &requestError{http.StatusMisdirectedRequest, accesslog.Misdirected, "This connection was opened for another site. Please send the request over a new connection."}
+	errNotAllowed        = &requestError{http.StatusForbidden, accesslog.NotAllowed, "Your address is not allowed here."}
+	errUnauthorized      = &requestError{http.StatusUnauthorized, accesslog.Unauthorized, "A user name and a password are required."}
+	errTooLarge          = &requestError{http.StatusRequestEntityTooLarge, accesslog.TooLarge, "The request's body is larger than this site accepts."}
+	errMaintenance       = &requestError{http.StatusServiceUnavailable, accesslog.Maintenance, "The site is down for maintenance."}
+	errOverloaded        = &requestError{http.StatusServiceUnavailable, accesslog.Overloaded, "Too many requests are in progress. Try again shortly."}
+	errBusy              = &requestError{http.StatusServiceUnavailable, accesslog.Overloaded, "The service is busy. Try again shortly."}
+	errUnavailable       = &requestError{http.StatusServiceUnavailable, accesslog.Unavailable, "The service is not running. Try again later."}
+	errUpstreamFailed    = &requestError{http.StatusBadGateway, accesslog.UpstreamFailed, "The service gave no valid response."}
+	errNotSynced         = &requestError{http.StatusBadGateway, accesslog.NotSynced, "The request was handled, but its changes may not have been saved."}
+	errUpstreamTimeout   = &requestError{http.StatusGatewayTimeout, accesslog.UpstreamTimeout, "The service did not respond in time."}
+	errClientTimeout     = &requestError{http.StatusRequestTimeout, accesslog.ClientTimeout, "The request's body did not arrive in time."}
+	errNoFile            = &requestError{http.StatusNotFound, accesslog.UnknownPath, "There is no such file."}
+	errReadOnly          = &requestError{http.StatusMethodNotAllowed, accesslog.BadRequest, "Files can only be read. This address accepts only GET and HEAD requests."}
+	errAuthFailed        = &requestError{http.StatusServiceUnavailable, accesslog.AuthFailed, "Your login cannot be checked now. Try again later."}
+	errForbiddenUpstream = &requestError{http.StatusServiceUnavailable, accesslog.Unavailable, "This machine may not connect to the site's server, because its administrator has not allowed that server."}
+	errLoop              = &requestError{http.StatusLoopDetected, accesslog.UpstreamFailed, "The request is in a loop: the site's upstream server points back to the site."}
+	errClientLeft        = &requestError{accesslog.StatusClientLeft, accesslog.ClientLeft, "The client closed the connection."}
 )
 
 const (
-	plainText       = "text/plain; charset=utf-8"
-	maintenancePage = `<!doctype html>
+	plainTextContentType = "text/plain; charset=utf-8"
+	maintenancePage      = `<!doctype html>
 <html lang="en">
 <meta charset="utf-8">
 <meta name="viewport" content="width=device-width">
@@ -60,7 +61,7 @@ const (
 `
 )
 
-func (x *exchange) refuse(r *refusal) {
+func (x *exchange) sendError(r *requestError) {
 	h := x.Header()
 	h.Set("Cache-Control", "no-store")
 	switch r.status {
@@ -74,14 +75,14 @@ func (x *exchange) refuse(r *refusal) {
 	if r.failure == accesslog.Overloaded {
 		h.Set("Retry-After", "5")
 	}
-	if r == errOverloaded && x.request.ProtoMajor < 3 { // the connection takes as much memory as the request would
+	if r == errOverloaded && x.request.ProtoMajor < 3 { // close the connection too, because it takes as much memory as the request would
 		h.Set("Connection", "close")
 	}
 	if r.failure == accesslog.Maintenance {
 		x.reply(r.status, "text/html; charset=utf-8", cmp.Or(x.site.MaintenancePage, maintenancePage))
 		return
 	}
-	x.reply(r.status, plainText, fmt.Sprintf("%d %s\n%s\n", r.status, http.StatusText(r.status), r.text))
+	x.reply(r.status, plainTextContentType, fmt.Sprintf("%d %s\n%s\n", r.status, http.StatusText(r.status), r.text))
 }
 
 func (x *exchange) redirect(status int, location string) {
@@ -89,10 +90,10 @@ func (x *exchange) redirect(status int, location string) {
 		location += "?" + query
 	}
 	x.Header().Set("Location", location)
-	x.reply(status, plainText, "")
+	x.reply(status, plainTextContentType, "")
 }
 
-// reply sends a response of the ingress itself.
+// reply sends a response that the ingress generates itself.
 func (x *exchange) reply(status int, contentType, body string) {
 	x.Header().Set("Content-Type", contentType)
 	x.Header().Set("Content-Length", strconv.Itoa(len(body)))

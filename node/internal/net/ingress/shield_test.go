@@ -17,6 +17,7 @@ import (
 	"time"
 
 	"github.com/isonomia-mesh/isonomia/internal/net/routing"
+	"github.com/isonomia-mesh/isonomia/internal/testkit"
 	"github.com/isonomia-mesh/isonomia/model/state"
 )
 
@@ -40,13 +41,13 @@ func TestSpoolKeepsEveryByte(t *testing.T) {
 		"with one block":     {2, 0, false, nil},
 		"a write fails":      {8, 1000, true, nil},
 	} {
-		budget := &spoolBudget{dir: t.TempDir(), memory: newQuota(c.memory), disk: newQuota(c.disk)}
-		s := (&exchange{server: &Server{spooling: budget}}).newSpool(unbounded)
+		budget := &spoolBudget{dir: t.TempDir(), memory: newFairQuota(c.memory), disk: newFairQuota(c.disk)}
+		s := (&exchange{server: &Server{spooling: budget}}).newSpool(unlimitedSpoolSize)
 		if c.brokenFile {
 			s.store.file = must(os.Open(budget.dir))
 		}
 		go s.fill(io.MultiReader(bytes.NewReader(body[:5]), iotest.HalfReader(bytes.NewReader(body[5:]))))
-		equal(t, name, s.collect(), c.collected)
+		equal(t, name, s.awaitFilled(), c.collected)
 		equal(t, name+": the bytes", bytes.Equal(must(io.ReadAll(s)), body), true)
 		s.close()
 		equal(t, name+": what is left", budget.memory.used()+budget.disk.used()+len(must(os.ReadDir(budget.dir))), 0)
@@ -88,9 +89,7 @@ func TestSlowDownloadOccupiesNoInstance(t *testing.T) {
 		f.configure(func(p *routing.Path) { p.MaxRequests = 1 })
 		for _, query := range []string{"", "crash"} {
 			response, err := f.transport(protocol).RoundTrip(get(shop + "?" + query))
-			if err != nil {
-				t.Fatal(err)
-			}
+			testkit.Check(t, err)
 			equal(t, "the next request", f.ask("POST /").status, 200)
 			got, err := io.ReadAll(response.Body)
 			response.Body.Close()
@@ -196,18 +195,18 @@ func TestStreamsKeepNoSlot(t *testing.T) {
 
 func TestOverloadedQueueServesTheNewest(t *testing.T) {
 	t.Parallel()
-	qs, key, now := queues{all: map[queueKey]*queue{}}, queueKey{limit: 1}, time.Now()
-	var tickets []*ticket
+	qs, key, now := slotQueues{all: map[queueKey]*slotQueue{}}, queueKey{limit: 1}, time.Now()
+	var tickets []*slotRequest
 	for i := range 6 {
-		tickets = append(tickets, &ticket{instances: []instanceKey{{}}, since: now.Add(time.Duration(i))})
-		qs.enter(key, tickets[i])
+		tickets = append(tickets, &slotRequest{instances: []instanceKey{{}}, since: now.Add(time.Duration(i))})
+		qs.acquireOrEnqueue(key, tickets[i])
 	}
 	qs.release(key, instanceKey{}, now)
 	equal(t, "the oldest", tickets[1].got, 0)
-	qs.leave(key, tickets[2], true, now)
+	qs.dequeue(key, tickets[2], true, now)
 	qs.release(key, instanceKey{}, now)
 	equal(t, "the newest, after a loss", tickets[5].got, 0)
-	qs.release(key, instanceKey{}, now.Add(overloadLasts))
+	qs.release(key, instanceKey{}, now.Add(lifoPeriod))
 	equal(t, "the oldest again", tickets[3].got, 0)
 }
 
@@ -230,18 +229,18 @@ func TestHungSiteLeavesRoomForAnother(t *testing.T) {
 
 func TestRepetition(t *testing.T) {
 	t.Parallel()
-	for b, want := range map[breakage]repetition{
-		{unsent: true, socketErr: io.EOF}:                              anywhere,
-		{socketErr: syscall.ECONNRESET, replaced: true, crossed: true}: never,
-		{repeatable: true}:                                                   never,
-		{repeatable: true, socketErr: io.EOF}:                                never,
-		{repeatable: true, socketErr: io.EOF, crossed: true}:                 ifAlive,
-		{repeatable: true, socketErr: io.EOF, replaced: true}:                anywhere,
-		{repeatable: true, socketErr: syscall.ECONNRESET}:                    anywhere,
-		{repeatable: true, socketErr: syscall.ECONNRESET, resetBefore: true}: never,
-		{repeatable: true, socketErr: net.ErrClosed, resetBefore: true}:      anywhere,
+	for b, want := range map[attemptFailure]retryPolicy{
+		{unsent: true, socketErr: io.EOF}:                                     retryAnyInstance,
+		{socketErr: syscall.ECONNRESET, replaced: true, racedIdleClose: true}: retryNever,
+		{repeatable: true}:                                                   retryNever,
+		{repeatable: true, socketErr: io.EOF}:                                retryNever,
+		{repeatable: true, socketErr: io.EOF, racedIdleClose: true}:          retrySameInstance,
+		{repeatable: true, socketErr: io.EOF, replaced: true}:                retryAnyInstance,
+		{repeatable: true, socketErr: syscall.ECONNRESET}:                    retryAnyInstance,
+		{repeatable: true, socketErr: syscall.ECONNRESET, resetBefore: true}: retryNever,
+		{repeatable: true, socketErr: net.ErrClosed, resetBefore: true}:      retryAnyInstance,
 	} {
-		equal(t, fmt.Sprintf("%+v", b), b.repetition(), want)
+		equal(t, fmt.Sprintf("%+v", b), b.retryPolicy(), want)
 	}
 }
 
@@ -273,7 +272,7 @@ func TestWhichBreakIsRepeated(t *testing.T) {
 			f.ask("GET /")
 			f.balancer.mu.Lock()
 			defer f.balancer.mu.Unlock()
-			return slices.ContainsFunc(slices.Collect(maps.Values(f.balancer.pools)), func(p *pool) bool { return len(p.open) > 0 })
+			return slices.ContainsFunc(slices.Collect(maps.Values(f.balancer.pools)), func(p *connPool) bool { return len(p.open) > 0 })
 		})
 		w := f.open(head("GET /break"))
 		conn := <-taken
@@ -293,7 +292,7 @@ func TestPostToAnExclusiveServiceTakesNoSilentLink(t *testing.T) {
 	f.set("web", routing.Route{Upstreams: []routing.Upstream{f.web.Upstream}, Exclusive: true})
 	f.ask("GET /")
 	answered := time.Now()
-	await(t, "the connection is silent", func() bool { return time.Since(answered) > signOfLife })
+	await(t, "the connection is silent", func() bool { return time.Since(answered) > recentResponseWindow })
 	equal(t, "POST", f.ask("POST /").body, "ok")
 	equal(t, "connections", f.web.accepted.Load(), 2)
 }

@@ -9,8 +9,8 @@ import (
 	"github.com/isonomia-mesh/isonomia/internal/net/routing"
 )
 
-// sites is an index of what the node serves.
-type sites struct {
+// siteIndex holds the sites that the node serves, indexed by host name.
+type siteIndex struct {
 	all             []routing.Site
 	byHost          map[string]*site
 	behindBalancers []*site
@@ -18,22 +18,22 @@ type sites struct {
 
 type site struct {
 	routing.Site
-	rules []*rule // the longest prefix first
+	rules []*pathRule // longest prefix first
 }
 
-// rule is a routing.Path, prepared for matching.
-type rule struct {
+// pathRule is a routing.Path, preprocessed for matching requests.
+type pathRule struct {
 	routing.Path
-	escaped  string   // the prefix as browsers write it; "" for the root
-	segments []string // decoded
+	escaped  string   // the prefix, percent-encoded as browsers send it; empty for the root
+	segments []string // the prefix's decoded segments
 	loose    []string
 
 	mu     sync.Mutex
-	credit []int // of each backend
+	credit []int // each backend's counter for weighted round-robin
 }
 
-func indexSites(all []routing.Site) *sites {
-	index := &sites{all: all, byHost: map[string]*site{}}
+func indexSites(all []routing.Site) *siteIndex {
+	index := &siteIndex{all: all, byHost: map[string]*site{}}
 	for _, given := range all {
 		s := &site{Site: given}
 		for _, p := range given.Paths {
@@ -49,15 +49,15 @@ func indexSites(all []routing.Site) *sites {
 	return index
 }
 
-func newRule(p routing.Path) *rule {
+func newRule(p routing.Path) *pathRule {
 	prefix := unescape(strings.TrimSuffix(p.Prefix, "/"))
-	r := &rule{Path: p, escaped: (&url.URL{Path: prefix}).EscapedPath(), segments: strings.Split(prefix, "/")[1:], credit: make([]int, len(p.Backends))}
-	r.loose, _ = looseSegments(prefix)
+	r := &pathRule{Path: p, escaped: (&url.URL{Path: prefix}).EscapedPath(), segments: strings.Split(prefix, "/")[1:], credit: make([]int, len(p.Backends))}
+	r.loose, _ = lenientSegments(prefix)
 	return r
 }
 
-// find returns the site of a canonical host, and which of its hosts matches.
-func (s *sites) find(host string) (*site, string) {
+// find returns the site for a canonical host name, and the site's host (possibly a wildcard) that matched.
+func (s *siteIndex) find(host string) (*site, string) {
 	if found := s.byHost[host]; found != nil {
 		return found, host
 	}
@@ -69,16 +69,16 @@ func (s *sites) find(host string) (*site, string) {
 	return nil, ""
 }
 
-func (s *sites) takesProxyHeader(from origin) bool {
+func (s *siteIndex) acceptsProxyProtocol(from connOrigin) bool {
 	return slices.ContainsFunc(s.behindBalancers, func(s *site) bool {
-		return s.ProxyProtocol && contains(s.TrustedProxies, from.sender().SeenBy(s.System, from.peer))
+		return s.ProxyProtocol && prefixesContain(s.TrustedProxies, from.sender().SeenBy(s.System, from.peer))
 	})
 }
 
 func canonicalHost(name string) string { return strings.ToLower(strings.TrimSuffix(name, ".")) }
 
-// nextBackend takes the backends in turn, each as often as its weight says. It leaves out those that are stopped or have failed.
-func (r *rule) nextBackend(dialer routing.Dialer) routing.Target {
+// nextBackend picks a backend service by weighted round-robin. It skips services that are stopped or have failed.
+func (r *pathRule) nextBackend(dialer routing.Dialer) routing.Target {
 	if len(r.Backends) == 1 {
 		return r.Backends[0].Target
 	}

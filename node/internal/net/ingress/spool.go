@@ -6,28 +6,29 @@ import (
 	"sync"
 )
 
-// unbounded is the size of a spool that only the budgets limit.
-const unbounded = math.MaxInt
+// unlimitedSpoolSize is the size of a spool that only the shared memory and disk budgets limit.
+const unlimitedSpoolSize = math.MaxInt
 
-// spool reads a body ahead of its reader, who gets each byte as soon as it has arrived. Without room it goes at the reader's pace.
+// spool buffers a body in memory and on disk, and passes each byte to its reader as soon as it arrives. When it is full, it fills at the reader's
+// pace.
 type spool struct {
-	mu         sync.Mutex // guards the rest, and the positions in blocks; not held while bytes are copied
+	mu         sync.Mutex // guards the fields below and the blocks' positions; not held while bytes are copied
 	changed    sync.Cond
 	store      *blockStore
-	unread     []*block
-	most       int // of unread
+	unread     []*spoolBlock
+	maxBlocks  int // the maximum length of unread
 	overflowed bool
 	closed     bool
-	end        error // of the source
+	end        error // the error that ended the source, usually io.EOF
 }
 
-// newSpool returns nil if the budget of memory has no room for one. Otherwise the caller runs fill, and calls close.
+// newSpool returns a body buffer, or nil if the memory budget has no room. The caller must run fill, and call close.
 func (x *exchange) newSpool(size int) *spool {
-	store := x.server.spooling.open(x.holder)
+	store := x.server.spooling.newBlockStore(x.holder)
 	if store == nil {
 		return nil
 	}
-	s := &spool{store: store, most: size / blockSize}
+	s := &spool{store: store, maxBlocks: size / blockSize}
 	s.changed.L = &s.mu
 	return s
 }
@@ -39,9 +40,9 @@ func (s *spool) update(change func()) {
 	s.changed.Broadcast()
 }
 
-// fill reads until the source ends, or the spool is closed.
+// fill copies source into the spool, until source ends or the spool is closed.
 func (s *spool) fill(source io.Reader) {
-	var last *block
+	var last *spoolBlock
 	buffer := make([]byte, blockSize)
 	for {
 		n, err := source.Read(buffer)
@@ -65,8 +66,8 @@ func (s *spool) fill(source io.Reader) {
 	}
 }
 
-// write appends what fits. What a full disk refuses goes to the next block, which is then in memory.
-func (s *spool) write(b *block, p []byte) (n int, sealed bool) {
+// write appends as much of p as fits into b. If the disk is full, it seals b, and the rest goes to the next block, in memory.
+func (s *spool) write(b *spoolBlock, p []byte) (n int, sealed bool) {
 	n, err := b.writeAt(p[:min(len(p), blockSize-b.written)], b.written)
 	sealed = err != nil || b.written+n == blockSize
 	s.update(func() {
@@ -79,21 +80,21 @@ func (s *spool) write(b *block, p []byte) (n int, sealed bool) {
 	return n, sealed
 }
 
-// nextBlock waits for room. It returns nil once the spool is closed.
-func (s *spool) nextBlock() *block {
+// nextBlock waits until the spool has room, and returns an empty block. It returns nil once the spool is closed.
+func (s *spool) nextBlock() *spoolBlock {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	// A full spool takes one block for two that are read, and so returns to streaming. To pause until it is empty would run into
+	// A full spool shrinks: it takes one new block for every two that are read, and so returns to streaming. Pausing until it is empty would trigger
 	// the sender's timeout.
-	smaller := max(memoryBlocks, len(s.unread)-1)
+	smaller := max(maxMemoryBlocks, len(s.unread)-1)
 	for !s.closed {
-		if len(s.unread) < s.most {
-			if b := s.store.take(); b != nil {
+		if len(s.unread) < s.maxBlocks {
+			if b := s.store.allocate(); b != nil {
 				s.unread = append(s.unread, b)
 				return b
 			}
 		}
-		s.most = smaller
+		s.maxBlocks = smaller
 		s.overflowed = true
 		s.changed.Broadcast()
 		s.changed.Wait()
@@ -101,8 +102,8 @@ func (s *spool) nextBlock() *block {
 	return nil
 }
 
-// collect waits until the spool takes no more. It returns io.EOF if the whole body is there, and nil if that did not fit.
-func (s *spool) collect() error {
+// awaitFilled waits until the body has ended or the spool is full. It returns io.EOF if the whole body is buffered, and nil if the body did not fit.
+func (s *spool) awaitFilled() error {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	for s.end == nil && !s.overflowed {
@@ -121,7 +122,7 @@ func (s *spool) Read(p []byte) (int, error) {
 	return n, err
 }
 
-func (s *spool) awaitBytes() (b *block, available int, err error) {
+func (s *spool) awaitBytes() (b *spoolBlock, available int, err error) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	for !s.closed {
@@ -145,7 +146,7 @@ func (s *spool) awaitBytes() (b *block, available int, err error) {
 	return nil, 0, io.ErrClosedPipe
 }
 
-// close may be called on nil.
+// close releases the spool's memory and file. It may be called on a nil spool.
 func (s *spool) close() {
 	if s == nil {
 		return

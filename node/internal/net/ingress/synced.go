@@ -9,10 +9,10 @@ import (
 	"github.com/isonomia-mesh/isonomia/internal/net/routing"
 )
 
-// maxWhole is the greatest declared length of a response that is read before its sync, and so needs only one.
-const maxWhole = 16 << 10
+// Responses of up to maxSingleSyncBytes are read completely before the mirrored disk is synced, so they need one sync instead of two.
+const maxSingleSyncBytes = 16 << 10
 
-// noteWrite is called before each attempt to send a request that may write.
+// noteWrite records the mirrored disk's node and the time, before each attempt to send a request that may write data.
 func (x *exchange) noteWrite() {
 	x.write = routing.Write{System: x.entry.System}
 	if node, mirrored := x.server.mirrors.Mirror(x.write.System); mirrored {
@@ -21,20 +21,21 @@ func (x *exchange) noteWrite() {
 	}
 }
 
-// holdForSync returns when the header of a response may be sent, and has the end of its body wait for another sync.
+// holdForSync delays a response's headers until the request's writes are on both nodes of the mirrored disk. It makes the end of a long body wait for
+// a second sync.
 func (x *exchange) holdForSync(r *http.Response) error {
 	if _, mirrored := x.server.mirrors.Mirror(x.write.System); !mirrored {
 		return nil
 	}
-	if x.write.Sent.IsZero() { // the request has waited for the move onto the mirror
+	if x.write.Sent.IsZero() { // the service moved onto the mirrored disk while the request was waiting
 		x.noteWrite()
 	}
 	if r.StatusCode == http.StatusSwitchingProtocols {
-		return x.awaitSync()
+		return x.awaitMirrorSync()
 	}
 	body := &syncedBody{Reader: r.Body, Closer: r.Body, exchange: x, left: r.ContentLength}
 	r.Body = body
-	if r.ContentLength >= 0 && r.ContentLength <= maxWhole {
+	if r.ContentLength >= 0 && r.ContentLength <= maxSingleSyncBytes {
 		beyondEnd := int(r.ContentLength) + 1
 		whole := bufio.NewReaderSize(body.Reader, beyondEnd)
 		if _, err := whole.Peek(beyondEnd); err != io.EOF {
@@ -44,12 +45,12 @@ func (x *exchange) holdForSync(r *http.Response) error {
 		body.synced = true
 		x.releaseUpstream()
 	}
-	return x.awaitSync()
+	return x.awaitMirrorSync()
 }
 
-func (x *exchange) awaitSync() error {
-	x.watchdog.enter(syncing)
-	defer x.watchdog.leave(syncing)
+func (x *exchange) awaitMirrorSync() error {
+	x.watchdog.beginActivity(activitySyncing)
+	defer x.watchdog.endActivity(activitySyncing)
 	err := x.server.mirrors.AwaitSync(x.ctx, x.write)
 	if err == nil || x.ctx.Err() != nil {
 		return err
@@ -61,12 +62,12 @@ func (x *exchange) awaitSync() error {
 	return errNotSynced
 }
 
-// syncedBody holds back whatever tells the client that the response is complete: its end, or the last bytes of its length.
+// syncedBody withholds the end of a response body until the mirrored disk is synced, so that the client cannot take the response as complete earlier.
 type syncedBody struct {
 	io.Reader
 	io.Closer
 	exchange *exchange
-	left     int64 // of the declared length; negative without one
+	left     int64 // bytes left of the Content-Length; negative if the length is unknown
 	synced   bool
 }
 
@@ -74,7 +75,7 @@ func (b *syncedBody) Read(p []byte) (int, error) {
 	n, err := b.Reader.Read(p)
 	b.left -= int64(n)
 	if complete := err == io.EOF || b.left == 0; complete && !b.synced {
-		if err := b.exchange.awaitSync(); err != nil {
+		if err := b.exchange.awaitMirrorSync(); err != nil {
 			return 0, err
 		}
 		b.synced = true

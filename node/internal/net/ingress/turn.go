@@ -6,72 +6,74 @@ import (
 	"time"
 )
 
-// turn is the time from the search for an instance until its response begins. It implements accesslog.Waiter.
-type turn struct {
+// upstreamWait measures the time from choosing an instance until the response begins. It implements accesslog.Waiter.
+type upstreamWait struct {
 	exchange   *exchange
 	began      time.Time
 	readBefore time.Duration
 	watched    bool
-	// readAlone is the time of reading before the request reached an instance; nil until then.
-	readAlone atomic.Pointer[time.Duration]
+	// readBeforeConnect is the time spent reading the body before the request reached an instance; nil until then.
+	readBeforeConnect atomic.Pointer[time.Duration]
 }
 
-func (t *turn) begin(x *exchange) {
+func (t *upstreamWait) begin(x *exchange) {
 	slowIsUsual := x.match.rule.IdleTimeout > x.server.limits.response
 	x.entry.MayWait = slowIsUsual
 	x.entry.Page = isNavigation(x.request.Header)
-	*t = turn{exchange: x, began: time.Now(), readBefore: x.watchdog.timeReading(), watched: !slowIsUsual && x.entry.Service != ""}
+	*t = upstreamWait{exchange: x, began: time.Now(), readBefore: x.watchdog.timeReading(), watched: !slowIsUsual && x.entry.Service != ""}
 	if t.watched {
 		x.server.counters.recent.Begin(t, x.entry.System, x.entry.Service)
 	}
 }
 
-func (t *turn) end() {
+func (t *upstreamWait) end() {
 	x := t.exchange
 	now := time.Now()
 	x.entry.Wait = max(0, now.Sub(t.began)-t.timeReading())
-	x.entry.Occupied = t.occupied()
+	x.entry.Occupied = t.instanceTimeSpentOnUpload()
 	if t.watched {
 		x.server.counters.recent.End(t, x.request.Context().Err() != nil, now)
 	}
 }
 
-func (t *turn) timeReading() time.Duration { return t.exchange.watchdog.timeReading() - t.readBefore }
+func (t *upstreamWait) timeReading() time.Duration {
+	return t.exchange.watchdog.timeReading() - t.readBefore
+}
 
-func (t *turn) occupied() time.Duration {
-	alone := t.readAlone.Load()
+func (t *upstreamWait) instanceTimeSpentOnUpload() time.Duration {
+	alone := t.readBeforeConnect.Load()
 	if alone == nil {
 		return 0
 	}
 	return max(0, t.timeReading()-*alone)
 }
 
-// reachInstance does nothing before begin, as for a forward authentication.
-func (t *turn) reachInstance() {
+// markConnected records that the request has reached an instance. Before begin, as in a forward-auth request, it does nothing.
+func (t *upstreamWait) markConnected() {
 	if t.exchange != nil && t.exchange.upload.maySpool() {
-		t.readAlone.Store(new(t.timeReading()))
+		t.readBeforeConnect.Store(new(t.timeReading()))
 	}
 }
 
-func (t *turn) Waited() time.Duration {
+func (t *upstreamWait) Waited() time.Duration {
 	if w := &t.exchange.watchdog; w.doing.Load() == 0 {
-		return w.silence()
+		return w.idleTime()
 	}
 	return 0
 }
 
-func (t *turn) Occupying() time.Duration {
+func (t *upstreamWait) Occupying() time.Duration {
 	if t.exchange.body.ended.Load() {
 		return 0
 	}
-	return t.occupied()
+	return t.instanceTimeSpentOnUpload()
 }
 
-func (t *turn) IsPage() bool { return t.exchange.entry.Page }
+func (t *upstreamWait) IsPage() bool { return t.exchange.entry.Page }
 
 func isNavigation(h http.Header) bool {
-	if mode := h.Get("Sec-Fetch-Mode"); mode != "" { // browsers send it only over HTTPS
+	if mode := h.Get("Sec-Fetch-Mode"); mode != "" { // browsers send Sec-Fetch-Mode only over HTTPS
 		return mode == "navigate"
 	}
-	return mentions(h["Accept"], "text/html")
+	return headerContains(h["Accept"], "text/html")
 }

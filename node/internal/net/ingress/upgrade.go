@@ -9,11 +9,11 @@ import (
 	"strings"
 )
 
-// upgradeBuffer is small because most WebSockets are idle, and each has two.
-const upgradeBuffer = 4 << 10
+// upgradeBufferSize is small because most WebSockets are idle, and each has two buffers.
+const upgradeBufferSize = 4 << 10
 
-// carriesHTTP reports whether an upgrade would let the client send further requests, which no rule would check.
-func carriesHTTP(upgrade string) bool {
+// isHTTPUpgrade reports whether an Upgrade header asks for a protocol that carries further HTTP requests, which would bypass the access rules.
+func isHTTPUpgrade(upgrade string) bool {
 	for protocol := range strings.SplitSeq(strings.ToLower(upgrade), ",") {
 		name, _, _ := strings.Cut(strings.TrimSpace(protocol), "/")
 		if strings.HasPrefix(name, "h2") || name == "http" || name == "tls" {
@@ -26,13 +26,13 @@ func carriesHTTP(upgrade string) bool {
 // upgradedConn is the client's side of a WebSocket or another upgraded connection.
 type upgradedConn struct {
 	net.Conn
-	ahead    *bufio.Reader // what came together with the request
+	ahead    *bufio.Reader // bytes that the client sent right after the upgrade request
 	exchange *exchange
 }
 
-// Hijack is called by ReverseProxy once the service has switched protocols.
+// Hijack implements http.Hijacker. ReverseProxy calls it once the service has switched protocols.
 func (x *exchange) Hijack() (net.Conn, *bufio.ReadWriter, error) {
-	c, buffers, err := x.control().Hijack()
+	c, buffers, err := x.responseController().Hijack()
 	if err != nil {
 		return nil, nil, err
 	}
@@ -48,27 +48,27 @@ func (c *upgradedConn) Read(b []byte) (n int, err error) {
 		n, err = c.Conn.Read(b)
 	}
 	c.exchange.received.Add(int64(n))
-	c.exchange.watchdog.progress()
+	c.exchange.watchdog.noteProgress()
 	return n, err
 }
 
 func (c *upgradedConn) Write(b []byte) (int, error) {
-	c.exchange.watchdog.enter(writing)
-	defer c.exchange.watchdog.leave(writing)
+	c.exchange.watchdog.beginActivity(activityWriting)
+	defer c.exchange.watchdog.endActivity(activityWriting)
 	n, err := c.Conn.Write(b)
 	c.exchange.sent.Add(int64(n))
 	return n, err
 }
 
 func (c *upgradedConn) CloseWrite() error {
-	c.exchange.watchdog.enter(halfClosed)
+	c.exchange.watchdog.beginActivity(activityHalfClosed)
 	return closeWrite(c.Conn)
 }
 
 func (c *upgradedConn) WriteTo(w io.Writer) (int64, error) {
-	return io.CopyBuffer(w, struct{ io.Reader }{c}, make([]byte, upgradeBuffer))
+	return io.CopyBuffer(w, struct{ io.Reader }{c}, make([]byte, upgradeBufferSize))
 }
 
 func (c *upgradedConn) ReadFrom(r io.Reader) (int64, error) {
-	return io.CopyBuffer(struct{ io.Writer }{c}, r, make([]byte, upgradeBuffer))
+	return io.CopyBuffer(struct{ io.Writer }{c}, r, make([]byte, upgradeBufferSize))
 }

@@ -8,22 +8,22 @@ import (
 	"github.com/isonomia-mesh/isonomia/model/state"
 )
 
-// upload is a request's body as the service gets it.
-type upload struct {
+// uploadBody is the request body that is sent to the service, either buffered or straight from the client.
+type uploadBody struct {
 	exchange *exchange
 	spool    *spool // nil while the body comes straight from the client
-	whole    bool   // it has arrived, so its length is known
+	whole    bool   // the whole body has arrived, so its length is known
 	touched  atomic.Bool
 }
 
-// maySpool is false for gRPC, whose streams have no end.
-func (u *upload) maySpool() bool {
+// maySpool reports whether the request has a body that may be buffered. Bodies for h2c upstreams are not, because gRPC streams may never end.
+func (u *uploadBody) maySpool() bool {
 	x := u.exchange
 	return x.request.ContentLength != 0 && x.match.rule.Protocol != state.UpstreamH2C
 }
 
-// collect waits for the body, if the rule says so.
-func (u *upload) collect(r *rule) *refusal {
+// bufferIfConfigured reads the request body before the service is contacted, if the rule asks for that.
+func (u *uploadBody) bufferIfConfigured(r *pathRule) *requestError {
 	x := u.exchange
 	chunked := x.request.ContentLength < 0
 	needsLength := chunked && r.BufferRequests > 0
@@ -33,42 +33,42 @@ func (u *upload) collect(r *rule) *refusal {
 	if needsLength {
 		x.body.limit = min(x.body.limit, r.BufferRequests)
 	}
-	if chunked && x.body.empty() { // as for most requests of HTTP/3, which must not depend on the budget
+	if chunked && x.body.isEmpty() { // most HTTP/3 requests look like this, and they must not depend on the buffer budget
 		x.body.ended.Store(true)
 		u.whole = true
 		return nil
 	}
 	var end error
 	if u.readAhead(); u.spool != nil {
-		end = u.spool.collect()
+		end = u.spool.awaitFilled()
 	}
 	switch {
 	case end == io.EOF:
 		u.whole = true
 	case end != nil:
-		return errBadBody // unless the body has given a better reason
-	case needsLength: // to stream the rest would hand the service a request that it takes for empty
+		return errBadBody // if reading the body has cancelled the request with a cause, the client sees that cause instead
+	case needsLength: // this service needs a Content-Length, and would treat a streamed body as empty
 		return errOverloaded
 	}
 	return nil
 }
 
-// readAhead begins to spool. A request in a queue needs that, too: behind an unread body, HTTP/1 hides that the client has left,
-// and HTTP/2 stalls the other uploads of the connection.
-func (u *upload) readAhead() {
+// readAhead starts buffering the body. A queued request needs that too: with an unread body, HTTP/1 cannot notice that the client has left, and
+// HTTP/2 stalls the connection's other uploads.
+func (u *uploadBody) readAhead() {
 	if u.spool != nil || u.whole || !u.maySpool() {
 		return
 	}
-	if u.spool = u.exchange.newSpool(unbounded); u.spool != nil {
+	if u.spool = u.exchange.newSpool(unlimitedSpoolSize); u.spool != nil {
 		go u.spool.fill(&u.exchange.body)
 	}
 }
 
-// attach makes this the body of the request to the service.
-func (u *upload) attach(out *http.Request) {
+// attach makes u the body of the outgoing request to the service.
+func (u *uploadBody) attach(out *http.Request) {
 	x := u.exchange
-	mayBeEmpty := out.ContentLength < 0 && isSafe(out.Method) // a header of HTTP/3 does not say whether a body follows
-	if mayBeEmpty && u.spool == nil && x.body.empty() {
+	mayBeEmpty := out.ContentLength < 0 && isSafeMethod(out.Method) // HTTP/3 headers do not say whether a body follows
+	if mayBeEmpty && u.spool == nil && x.body.isEmpty() {
 		u.whole = true
 	}
 	if u.whole {
@@ -81,16 +81,16 @@ func (u *upload) attach(out *http.Request) {
 	}
 }
 
-func (u *upload) Read(p []byte) (int, error) {
+func (u *uploadBody) Read(p []byte) (int, error) {
 	u.touched.Store(true)
 	if u.spool == nil {
 		return u.exchange.body.Read(p)
 	}
-	if u.exchange.body.ended.Load() { // until then, the client's bytes are the progress
-		u.exchange.watchdog.progress()
+	if u.exchange.body.ended.Load() { // before the body has ended, only bytes from the client count as progress
+		u.exchange.watchdog.noteProgress()
 	}
 	return u.spool.Read(p)
 }
 
-// Close leaves the body open for another attempt.
-func (u *upload) Close() error { return nil }
+// Close does nothing, so that a retry can still send the body.
+func (u *uploadBody) Close() error { return nil }

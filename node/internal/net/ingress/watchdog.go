@@ -6,83 +6,86 @@ import (
 	"time"
 )
 
-// activity is a set of things that an exchange is doing.
-type activity = uint32
+// activityFlags is a bit set of what a request is currently doing.
+type activityFlags = uint32
 
 const (
-	reading    activity = 1 << iota // the request's body
-	writing                         // to the client
-	responding                      // the response has begun
-	halfClosed                      // the service has closed an upgraded connection
-	syncing                         // the response waits for a mirror
+	activityReading    activityFlags = 1 << iota // reading the request body
+	activityWriting                              // writing to the client
+	activityResponding                           // the response has begun
+	activityHalfClosed                           // the service has closed its side of an upgraded connection
+	activitySyncing                              // the response waits for a mirrored disk to sync
 )
 
-// watchdog ends an exchange that is silent for too long. Its total time has no limit.
-type watchdog struct {
+// idleWatchdog aborts a request that makes no progress for too long. It does not limit the total duration.
+type idleWatchdog struct {
 	exchange *exchange
 	began    time.Time
 	doing    atomic.Uint32
-	last     atomic.Int64 // time from began to the last progress
-	read     atomic.Int64 // time in reads that have ended
+	last     atomic.Int64 // time from began until the last progress
+	read     atomic.Int64 // total duration of the finished reads of the request body
 
-	mu      sync.Mutex    // guards the rest
+	mu      sync.Mutex    // guards the fields below
 	timer   *time.Timer   // nil once stopped
-	timeout time.Duration // that the model sets
+	timeout time.Duration // the rule's configured idle timeout; 0 if there is none
 }
 
-func (w *watchdog) start(x *exchange) {
+func (w *idleWatchdog) start(x *exchange) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	w.exchange, w.began = x, x.entry.Time
-	w.timer = time.AfterFunc(x.server.limits.client, w.check)
+	w.timer = time.AfterFunc(x.server.limits.client, w.checkTimeout)
 }
 
-func (w *watchdog) setTimeout(d time.Duration) {
+func (w *idleWatchdog) setTimeout(d time.Duration) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	w.timeout = d
 	w.timer.Reset(d)
 }
 
-func (w *watchdog) stop() {
+func (w *idleWatchdog) stop() {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	w.timer.Stop()
 	w.timer = nil
 }
 
-func (w *watchdog) progress() { w.last.Store(int64(time.Since(w.began))) }
+func (w *idleWatchdog) noteProgress() { w.last.Store(int64(time.Since(w.began))) }
 
-func (w *watchdog) silence() time.Duration { return time.Since(w.began) - time.Duration(w.last.Load()) }
+func (w *idleWatchdog) idleTime() time.Duration {
+	return time.Since(w.began) - time.Duration(w.last.Load())
+}
 
-// timeReading returns for how long the exchange has waited for its client's body.
-func (w *watchdog) timeReading() time.Duration {
+// timeReading returns how long the request has waited for its client to send the body.
+func (w *idleWatchdog) timeReading() time.Duration {
 	total := time.Duration(w.read.Load())
-	if w.doing.Load()&reading != 0 {
-		total += w.silence()
+	if w.doing.Load()&activityReading != 0 {
+		total += w.idleTime()
 	}
 	return total
 }
 
-func (w *watchdog) enter(a activity) {
-	w.progress()
+func (w *idleWatchdog) beginActivity(a activityFlags) {
+	w.noteProgress()
 	w.doing.Or(a)
 }
 
-func (w *watchdog) leave(a activity) {
-	took := w.silence()
-	w.progress()
+func (w *idleWatchdog) endActivity(a activityFlags) {
+	took := w.idleTime()
+	w.noteProgress()
 	w.doing.And(^a)
-	if a == reading {
+	if a == activityReading {
 		w.read.Add(int64(took))
 	}
 }
 
-// lastHeld returns when a mirror last held up a service whose time is over. It may ask another node, so it takes the lock briefly.
-func (w *watchdog) lastHeld() (last time.Time, asked bool) {
+// lastMirrorStall returns when a mirrored disk last blocked the service's writes; it asks only once the service has timed out. It may call another
+// node, so it does not hold w.mu meanwhile.
+func (w *idleWatchdog) lastMirrorStall() (last time.Time, asked bool) {
 	w.mu.Lock()
-	timeout, cause := w.allowance(w.doing.Load())
-	asked = w.timer != nil && cause == errUpstreamTimeout && timeout > 0 && w.silence() >= timeout
+	timeout, cause := w.idleLimit(w.doing.Load())
+	asked = w.timer != nil && cause == errUpstreamTimeout && timeout > 0 && w.idleTime() >= timeout
 	w.mu.Unlock()
 	if x := w.exchange; asked {
 		last = x.server.mirrors.LastHeld(x.ctx, x.entry.System)
@@ -90,44 +93,45 @@ func (w *watchdog) lastHeld() (last time.Time, asked bool) {
 	return last, asked
 }
 
-func (w *watchdog) check() {
-	held, asked := w.lastHeld()
+func (w *idleWatchdog) checkTimeout() {
+	held, asked := w.lastMirrorStall()
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	if w.timer == nil {
 		return
 	}
 	x, doing := w.exchange, w.doing.Load()
-	timeout, cause := w.allowance(doing)
-	w.timer.Reset(x.server.limits.client) // the client may also stall the refusal
+	timeout, cause := w.idleLimit(doing)
+	w.timer.Reset(x.server.limits.client) // keep watching, because the client may also stall while receiving the error response
 	if timeout == 0 {
 		return
 	}
-	if left := timeout - min(w.silence(), time.Since(held)); left > 0 || cause == errUpstreamTimeout && !asked {
+	if left := timeout - min(w.idleTime(), time.Since(held)); left > 0 || cause == errUpstreamTimeout && !asked {
 		w.timer.Reset(min(left, x.server.limits.client))
 		return
 	}
 	x.cancel(cause)
-	past := time.Unix(1, 0) // a deadline fails only on a closed connection
-	if doing&reading != 0 {
-		_ = x.control().SetReadDeadline(past)
+	past := time.Unix(1, 0) // setting a deadline fails only on a closed connection
+	if doing&activityReading != 0 {
+		_ = x.responseController().SetReadDeadline(past)
 	}
-	if doing&writing != 0 {
-		_ = x.control().SetWriteDeadline(past)
+	if doing&activityWriting != 0 {
+		_ = x.responseController().SetWriteDeadline(past)
 	}
 }
 
-// allowance returns how long silence may last, and whose fault it then is. A stream that has begun may pause for ever: 0.
-func (w *watchdog) allowance(doing activity) (timeout time.Duration, cause *refusal) {
+// idleLimit returns how long the request may make no progress, and the error to report then. 0 means no limit, as for a response stream that has
+// begun.
+func (w *idleWatchdog) idleLimit(doing activityFlags) (timeout time.Duration, cause *requestError) {
 	limits := &w.exchange.server.limits
 	switch {
-	case doing&(writing|halfClosed) != 0, doing&reading != 0 && w.exchange.request.ContentLength > 0:
+	case doing&(activityWriting|activityHalfClosed) != 0, doing&activityReading != 0 && w.exchange.request.ContentLength > 0:
 		timeout, cause = limits.client, errClientTimeout
-	case doing&syncing != 0:
+	case doing&activitySyncing != 0:
 		return 0, nil
-	case doing&responding != 0:
+	case doing&activityResponding != 0:
 		cause = errUpstreamTimeout
-	case doing&reading != 0:
+	case doing&activityReading != 0:
 		timeout, cause = limits.response, errClientTimeout
 	default:
 		timeout, cause = limits.response, errUpstreamTimeout

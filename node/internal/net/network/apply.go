@@ -19,25 +19,25 @@ import (
 	"github.com/isonomia-mesh/isonomia/node/internal/net/proxy"
 )
 
-// stored is the proxy's file of routes, with what the next agent must know of their origin.
-type stored struct {
+// routesFile is the content of the proxy's routes file. It also records which keeper and State the routes came from, for the next agent.
+type routesFile struct {
 	proxy.Routes
-	Keeper string `json:"keeper"` // boot id
+	Keeper string `json:"keeper"` // boot id of the keeper (process supervisor)
 	Epoch  uint64 `json:"epoch"`
 	Index  uint64 `json:"index"`
 }
 
-// outranks reports whether the routes are newer than the input. Under another keeper they never are: its services start by the
-// input's State, however old that is.
-func (st stored) outranks(in input) bool {
+// isNewerThan reports whether the saved routes come from a newer State than in. Routes saved under another keeper process never count as newer,
+// because the new keeper's services start from the input's State, however old that is.
+func (st routesFile) isNewerThan(in desiredConfig) bool {
 	origin := state.State{Index: st.Index, Cluster: state.Cluster{Epoch: st.Epoch}}
 	return st.Keeper == in.keeper && origin.Newer(in.state)
 }
 
-// sent remembers what a receiver has, so that only changes cost I/O.
-type sent[T any] struct{ value *T }
+// lastSent remembers the value last sent to the proxy, the kernel or a hosts file, so that an unchanged value is not sent again.
+type lastSent[T any] struct{ value *T }
 
-func (s *sent[T]) update(value T, send func() error) error {
+func (s *lastSent[T]) sendIfChanged(value T, send func() error) error {
 	if s.value != nil && reflect.DeepEqual(*s.value, value) {
 		return nil
 	}
@@ -55,49 +55,49 @@ type kernelRules struct {
 	front, dns int
 }
 
-// inForce is what has been set under one keeper.
-type inForce struct {
+// appliedConfig records the configuration that was sent during the life of one keeper process.
+type appliedConfig struct {
 	keeper   string
-	routes   sent[proxy.Routes]
+	routes   lastSent[proxy.Routes]
 	sockets  map[string]keeper.ProxySocket
 	held     keeper.ProxyStatus
-	rules    sent[kernelRules]
-	renewals int // as in the input with which rules were sent
-	names    sent[[]routing.Name]
+	rules    lastSent[kernelRules]
+	renewals int // the value of desiredConfig.renewals when rules were sent
+	names    lastSent[[]routing.Name]
 }
 
-// applier makes the passes of Run.
+// applier configures the proxy, the kernel and the hosts files for Network.Run.
 type applier struct {
-	inForce
-	cfg    Config
-	files  *files
-	ports  func() Ports
-	secure func(host string) bool
-	hosts  *hostAddresses
-	stored stored
-	inUse  bool   // there is a file of routes
-	built  uint64 // the version of the input that stored is of
+	appliedConfig
+	cfg           Config
+	files         *proxyFiles
+	ports         func() Ports
+	canServeHTTPS func(host string) bool
+	hosts         *hostAddressCache
+	stored        routesFile
+	inUse         bool   // the routes file exists, so this node has used a proxy
+	builtVersion  uint64 // the desiredConfig.version from which stored was built
 }
 
 func (n *Network) newApplier() *applier {
-	a := &applier{cfg: n.cfg, files: n.files, ports: n.ports, secure: n.secure, hosts: newHostAddresses()}
+	a := &applier{cfg: n.cfg, files: n.files, ports: n.ports, canServeHTTPS: n.canServeHTTPS, hosts: newHostAddressCache()}
 	content, err := a.files.home.Read(proxy.FileRoutes)
 	if a.inUse = err == nil; json.Unmarshal(content, &a.stored) != nil {
-		a.stored = stored{} // missing, or torn by a power cut, which no connection has survived
+		a.stored = routesFile{} // the file is missing, or was torn by a power cut; then no connection depends on the old routes
 	}
 	return a
 }
 
-// apply makes one pass, and reports whether nothing is left to try again. Each receiver knows a route before the next sends clients
-// there. One that fails does not hold up the others.
-func (a *applier) apply(ctx context.Context, in input) (status health.Proxy, complete bool) {
+// apply configures the proxy, its sockets, the kernel and the hosts files, and reports whether nothing needs a retry. In this order, each of them
+// knows a route before the next sends clients to it. If one fails, the others are still configured.
+func (a *applier) apply(ctx context.Context, in desiredConfig) (status health.Proxy, complete bool) {
 	if a.keeper != in.keeper {
-		a.inForce = inForce{keeper: in.keeper}
+		a.appliedConfig = appliedConfig{keeper: in.keeper}
 	}
 	if a.renewals != in.renewals {
-		a.rules, a.renewals = sent[kernelRules]{}, in.renewals
+		a.rules, a.renewals = lastSent[kernelRules]{}, in.renewals
 	}
-	if a.build(ctx, in); a.stored.Table.IsEmpty() && len(a.stored.Sites) == 0 && !a.inUse {
+	if a.buildRoutes(ctx, in); a.stored.Table.IsEmpty() && len(a.stored.Sites) == 0 && !a.inUse {
 		a.cfg.Relay.Follow(a.stored.Table, nil)
 		return status, true // this node has never needed a proxy
 	}
@@ -115,7 +115,7 @@ func (a *applier) apply(ctx context.Context, in input) (status health.Proxy, com
 	err := errors.Join(filesErr, keeperErr)
 	switch {
 	case errors.Is(err, keeper.ErrUnknownOp):
-		if len(a.stored.Sites) > 0 { // all else works as it did with that keeper
+		if len(a.stored.Sites) > 0 { // only an ingress needs the new keeper; everything else keeps working
 			status.Fault = "the node's keeper process runs an earlier release, and cannot serve an ingress"
 			status.Obstacles = []state.Obstacle{{Kind: state.ObstacleProxy, Detail: status.Fault}}
 		}
@@ -126,21 +126,21 @@ func (a *applier) apply(ctx context.Context, in input) (status health.Proxy, com
 }
 
 func (a *applier) publishRoutes(ctx context.Context) error {
-	return a.routes.update(a.stored.Routes, func() error { return a.files.publish(ctx, proxy.FileRoutes, a.stored) })
+	return a.routes.sendIfChanged(a.stored.Routes, func() error { return a.files.publish(ctx, proxy.FileRoutes, a.stored) })
 }
 
-// unsyncedVariable lets a test show that uploads are lost if the ingress answers before the sync.
-const unsyncedVariable = "ISONOMIA_TEST_UNSYNCED_ANSWERS"
+// unsyncedAnswersEnvVar makes the ingress respond without first syncing mirrored disks. A test uses it to show that uploads are lost then.
+const unsyncedAnswersEnvVar = "ISONOMIA_TEST_UNSYNCED_ANSWERS"
 
-func (a *applier) build(ctx context.Context, in input) {
+func (a *applier) buildRoutes(ctx context.Context, in desiredConfig) {
 	s, before := in.state, a.hosts.known
-	local := routing.Local{Node: a.cfg.Node, Ill: in.ill, Hosts: a.hosts.of(ctx, s), Ingress: a.cfg.Address, OtherPorts: !a.cfg.Ports.areUsual()}
-	if (a.built != in.version || !maps.EqualFunc(before, local.Hosts, slices.Equal)) && !a.stored.outranks(in) {
+	local := routing.Local{Node: a.cfg.Node, Ill: in.ill, Hosts: a.hosts.resolve(ctx, s), Ingress: a.cfg.Address, OtherPorts: !a.cfg.Ports.areDefault()}
+	if (a.builtVersion != in.version || !maps.EqualFunc(before, local.Hosts, slices.Equal)) && !a.stored.isNewerThan(in) {
 		sites := routing.Sites(s, a.cfg.Node, func(system, name string) []byte { return a.cfg.Secret(s, system, name) })
-		routing.KeepPlain(sites, a.stored.Sites, a.secure)
-		a.stored = stored{proxy.Routes{Table: routing.Build(s, local, a.stored.Table), Sites: sites, Unbound: a.stored.Unbound}, in.keeper, s.Cluster.Epoch, s.Index}
-		a.built = in.version
-		if os.Getenv(unsyncedVariable) != "" {
+		routing.KeepPlain(sites, a.stored.Sites, a.canServeHTTPS)
+		a.stored = routesFile{proxy.Routes{Table: routing.Build(s, local, a.stored.Table), Sites: sites, Unbound: a.stored.Unbound}, in.keeper, s.Cluster.Epoch, s.Index}
+		a.builtVersion = in.version
+		if os.Getenv(unsyncedAnswersEnvVar) != "" {
 			a.stored.Table.Mirrors = nil
 		}
 	}
@@ -151,7 +151,7 @@ func (a *applier) setSockets(ctx context.Context, s *state.State) (status health
 	wanted := wantedSockets(s, a.stored.Routes, a.cfg, a.ports)
 	sockets, failed := maps.Clone(wanted), map[string]string{}
 	for name, socket := range wanted {
-		if service := serviceAt(s, a.cfg.Node, socket.Port); service != "" {
+		if service := serviceUsingPort(s, a.cfg.Node, socket.Port); service != "" {
 			failed[name] = "service " + service + " has it"
 			delete(sockets, name)
 		}
@@ -165,7 +165,7 @@ func (a *applier) setSockets(ctx context.Context, s *state.State) (status health
 		a.sockets, a.held = sockets, held
 	}
 	maps.Copy(failed, a.held.Failed)
-	status = health.Proxy{HTTP: a.port(proxy.SocketHTTP), HTTPS: a.port(proxy.SocketHTTPS), Unbound: map[string]string{}}
+	status = health.Proxy{HTTP: a.socketPort(proxy.SocketHTTP), HTTPS: a.socketPort(proxy.SocketHTTPS), Unbound: map[string]string{}}
 	for _, name := range state.SortedKeys(failed) {
 		switch why := failed[name]; name {
 		case proxy.SocketHTTP, proxy.SocketHTTPS:
@@ -173,33 +173,34 @@ func (a *applier) setSockets(ctx context.Context, s *state.State) (status health
 			status.Obstacles = append(status.Obstacles, portObstacle(s, a.cfg.Node, name, wanted[name].Port, why)...)
 		case proxy.SocketHTTP3:
 			status.Unbound[fmt.Sprintf("%d/udp", wanted[name].Port)] = why
-		case proxy.SocketFront, proxy.SocketDNS: // the others have a substitute in the agent
+		case proxy.SocketFront, proxy.SocketDNS: // a failure of any other socket is no error, because the agent can serve that traffic itself
 			err = errors.New(why)
 		}
 	}
 	return status, err
 }
 
-func (a *applier) address(socket string) netip.AddrPort {
-	address, _ := netip.ParseAddrPort(a.held.Listening[socket]) // invalid if the keeper does not hold it
+func (a *applier) socketAddress(socket string) netip.AddrPort {
+	address, _ := netip.ParseAddrPort(a.held.Listening[socket]) // invalid if the keeper does not hold this socket
 	return address
 }
 
-func (a *applier) port(socket string) int { return int(a.address(socket).Port()) }
+func (a *applier) socketPort(socket string) int { return int(a.socketAddress(socket).Port()) }
 
 func (a *applier) sharedSockets(s *state.State) map[routing.Target]netip.AddrPort {
 	shared := map[routing.Target]netip.AddrPort{}
 	for target := range relaySockets(s, a.cfg.Node) {
-		if address := a.address(proxy.SharedSocket(target)); address.IsValid() {
+		if address := a.socketAddress(proxy.SharedSocket(target)); address.IsValid() {
 			shared[target] = address
 		}
 	}
 	return shared
 }
 
-// setRules also closes the sockets behind shared and former ports, whose clients come through the address.
+// setRules sends the redirect rules to the kernel. It also blocks direct access to the proxy's sockets behind shared ports and the ports of moved
+// services, because clients must use the service's address.
 func (a *applier) setRules(ctx context.Context, shared map[routing.Target]netip.AddrPort) error {
-	r := kernelRules{a.stored.Table, a.port(proxy.SocketFront), a.port(proxy.SocketDNS)}
+	r := kernelRules{a.stored.Table, a.socketPort(proxy.SocketFront), a.socketPort(proxy.SocketDNS)}
 	r.table.CloseNodePorts = a.cfg.CloseNodePorts
 	r.table.Closed = slices.Clip(r.table.Closed)
 	for _, route := range r.table.Routes {
@@ -210,16 +211,16 @@ func (a *applier) setRules(ctx context.Context, shared map[routing.Target]netip.
 	r.table.Redirects = slices.Clone(r.table.Redirects)
 	for i, redirect := range r.table.Redirects {
 		if redirect.Slot != 0 {
-			r.table.Redirects[i].FrontPort = a.address(proxy.SlotSocket(redirect.Slot)).Port()
+			r.table.Redirects[i].FrontPort = a.socketAddress(proxy.SlotSocket(redirect.Slot)).Port()
 		}
 	}
-	return a.rules.update(r, func() error { return a.cfg.Keeper.SetNetwork(ctx, r.table, r.front, r.dns) })
+	return a.rules.sendIfChanged(r, func() error { return a.cfg.Keeper.SetNetwork(ctx, r.table, r.front, r.dns) })
 }
 
-// setNames gives out no names whose addresses would lead nowhere.
+// setNames writes the service names to the hosts files. It writes none if the kernel cannot redirect their virtual addresses.
 func (a *applier) setNames(ctx context.Context) error {
 	names := a.stored.Table.AllNames()
-	return a.names.update(names, func() error {
+	return a.names.sendIfChanged(names, func() error {
 		redirects, err := a.cfg.Keeper.Redirects(ctx)
 		if err != nil {
 			return err

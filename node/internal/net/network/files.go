@@ -10,8 +10,8 @@ import (
 	"github.com/isonomia-mesh/isonomia/node/internal/net/proxy"
 )
 
-// files writes those of the proxy. Each has one writer.
-type files struct {
+// proxyFiles writes the proxy's configuration files. Each file has only one writer.
+type proxyFiles struct {
 	home        proxy.Home
 	credentials []byte
 
@@ -19,12 +19,12 @@ type files struct {
 	prepared bool
 }
 
-func newFiles(home proxy.Home, credentials []byte) *files {
-	return &files{home: home, credentials: credentials}
+func newProxyFiles(home proxy.Home, credentials []byte) *proxyFiles {
+	return &proxyFiles{home: home, credentials: credentials}
 }
 
-// publish replaces a file, and has the running proxies load it even if the disk refuses it.
-func (f *files) publish(ctx context.Context, name proxy.File, value any) error {
+// publish replaces a configuration file, and sends its content to the running proxies even if writing to the disk fails.
+func (f *proxyFiles) publish(ctx context.Context, name proxy.File, value any) error {
 	content, err := json.Marshal(value)
 	if err != nil {
 		return err
@@ -32,7 +32,7 @@ func (f *files) publish(ctx context.Context, name proxy.File, value any) error {
 	return errors.Join(f.prepare(), f.write(name, content), f.home.Load(ctx, name, content))
 }
 
-func (f *files) prepare() error {
+func (f *proxyFiles) prepare() error {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	if f.prepared {
@@ -43,7 +43,7 @@ func (f *files) prepare() error {
 	return err
 }
 
-func (f *files) write(name proxy.File, content []byte) error {
+func (f *proxyFiles) write(name proxy.File, content []byte) error {
 	if have, err := f.home.Read(name); err == nil && bytes.Equal(have, content) {
 		return nil
 	}

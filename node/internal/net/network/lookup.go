@@ -13,28 +13,28 @@ import (
 )
 
 const (
-	lookupWait    = time.Second // for which routes are held back
-	lookupTimeout = 30 * time.Second
-	lookupEvery   = time.Minute
+	maxLookupWait  = time.Second // how long a route update waits for the DNS lookup of a new node name
+	lookupTimeout  = 30 * time.Second
+	lookupInterval = time.Minute
 )
 
-// hostAddresses caches the addresses of nodes that announce a DNS name.
-type hostAddresses struct {
+// hostAddressCache caches the IP addresses of nodes that are known by a DNS name.
+type hostAddressCache struct {
 	lookUp   func(ctx context.Context, host string) []netip.Addr
 	known    map[string][]netip.Addr
-	expiry   time.Time     // zero if there are no such nodes
-	answers  sync.Map      // by host: addresses that are not in known yet
-	answered chan struct{} // there may be answers
+	expiry   time.Time     // when to look the names up again; zero if no node has a DNS name
+	answers  sync.Map      // by host name: lookup results that have not been moved to known yet
+	answered chan struct{} // signals that a background lookup has added to answers
 }
 
-func newHostAddresses() *hostAddresses {
-	return &hostAddresses{lookUp: lookUp, answered: make(chan struct{}, 1)}
+func newHostAddressCache() *hostAddressCache {
+	return &hostAddressCache{lookUp: lookUpHost, answered: make(chan struct{}, 1)}
 }
 
-// of keeps the last addresses of a name that cannot be looked up. A slow name server's answer is in a later result.
-func (h *hostAddresses) of(ctx context.Context, s *state.State) map[string][]netip.Addr {
+// resolve returns the IP addresses of the nodes' DNS names. If a lookup fails, the old addresses stay. A slow answer appears in a later call.
+func (h *hostAddressCache) resolve(ctx context.Context, s *state.State) map[string][]netip.Addr {
 	current, expired := map[string][]netip.Addr{}, time.Now().After(h.expiry)
-	deadline := time.Now().Add(lookupWait)
+	deadline := time.Now().Add(maxLookupWait)
 	var unknown []<-chan struct{}
 	for _, n := range s.Nodes.Refs("") {
 		if _, err := netip.ParseAddr(n.Host); err == nil || n.Host == "" {
@@ -42,9 +42,9 @@ func (h *hostAddresses) of(ctx context.Context, s *state.State) map[string][]net
 		}
 		addresses, asked := h.known[n.Host]
 		if current[n.Host] = addresses; !asked {
-			unknown = append(unknown, h.ask(ctx, n.Host))
+			unknown = append(unknown, h.startLookup(ctx, n.Host))
 		} else if expired {
-			h.ask(ctx, n.Host)
+			h.startLookup(ctx, n.Host)
 		}
 	}
 	for _, done := range unknown {
@@ -59,13 +59,13 @@ func (h *hostAddresses) of(ctx context.Context, s *state.State) map[string][]net
 	if h.known = current; len(current) == 0 {
 		h.expiry = time.Time{}
 	} else if expired {
-		h.expiry = time.Now().Add(lookupEvery)
+		h.expiry = time.Now().Add(lookupInterval)
 	}
 	return current
 }
 
-// ask looks a host up in the background, and then closes the result.
-func (h *hostAddresses) ask(ctx context.Context, host string) <-chan struct{} {
+// startLookup resolves a host name in the background. The returned channel is closed when the lookup has finished.
+func (h *hostAddressCache) startLookup(ctx context.Context, host string) <-chan struct{} {
 	done := make(chan struct{})
 	go func() {
 		defer close(done)
@@ -80,7 +80,7 @@ func (h *hostAddresses) ask(ctx context.Context, host string) <-chan struct{} {
 	return done
 }
 
-func lookUp(ctx context.Context, host string) []netip.Addr {
+func lookUpHost(ctx context.Context, host string) []netip.Addr {
 	ctx, cancel := context.WithTimeout(ctx, lookupTimeout)
 	defer cancel()
 	addresses, _ := net.DefaultResolver.LookupNetIP(ctx, "ip", host)

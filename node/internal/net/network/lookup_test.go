@@ -15,17 +15,17 @@ func TestSlowNameServer(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		want := []netip.Addr{netip.MustParseAddr("192.0.2.1")}
-		h, s, slow := newHostAddresses(), &state.State{}, make(chan []netip.Addr)
+		h, s, slow := newHostAddressCache(), &state.State{}, make(chan []netip.Addr)
 		s.Nodes = s.Nodes.Set("far", state.Node{Host: "far.test"})
 		h.lookUp = func(context.Context, string) []netip.Addr { return <-slow }
 		expect := func(when string, want []netip.Addr, after time.Duration) {
 			t.Helper()
 			began := time.Now()
-			if got := h.of(t.Context(), s)["far.test"]; !slices.Equal(got, want) || time.Since(began) != after {
+			if got := h.resolve(t.Context(), s)["far.test"]; !slices.Equal(got, want) || time.Since(began) != after {
 				t.Errorf("%s: %v after %v, want %v after %v", when, got, time.Since(began), want, after)
 			}
 		}
-		expect("before the answer", nil, lookupWait)
+		expect("before the answer", nil, maxLookupWait)
 		slow <- want
 		<-h.answered
 		expect("after it", want, 0)

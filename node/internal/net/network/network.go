@@ -1,5 +1,5 @@
-// Package network puts State into force for the traffic of a node's services: in the proxy, the kernel and the hosts files.
-// See ../proxy/DESIGN.md.
+// Package network configures a node's proxy, kernel rules and hosts files from the cluster State, so that traffic reaches the right service. See
+// ../proxy/DESIGN.md.
 package network
 
 import (
@@ -19,75 +19,75 @@ import (
 	"github.com/isonomia-mesh/isonomia/node/internal/net/proxy"
 )
 
-// Relay is the agent's part in the links between nodes.
+// Relay is the part of the agent that forwards connections between nodes.
 type Relay interface {
 	Complete(routing.Table) routing.Table
 	Follow(table routing.Table, shared map[routing.Target]netip.AddrPort)
 	Outdated() <-chan struct{}
 }
 
-// Config is what a Network needs.
+// Config holds the settings and dependencies of a Network.
 type Config struct {
 	Dir         string // the data directory
 	Node        string // this node's id
-	Bind        string // HOST:PORT of the mesh
+	Bind        string // HOST:PORT on which the node listens for cluster traffic
 	Ports       Ports
-	Address     netip.Addr // on which the ingress listens; invalid = see ingressHost
-	Credentials []byte     // of the proxy, for links
+	Address     netip.Addr // the IP address on which the ingress listens; if invalid, ingressHost chooses
+	Credentials []byte     // with which the proxy authenticates its connections to other nodes
 	Keeper      *keeper.Client
 	Relay       Relay
 	Secret      func(s *state.State, system, name string) []byte
 	Log         *slog.Logger
 
-	CloseNodePorts bool // as in routing.Table
+	CloseNodePorts bool // see routing.Table.CloseNodePorts
 }
 
-// Network follows the State by which the agent acts.
+// Network keeps a node's network configuration in line with the State that its agent acts on.
 type Network struct {
 	cfg     Config
-	files   *files
+	files   *proxyFiles
 	ports   func() Ports
-	changed chan struct{} // capacity 1: wanted has changed
-	awaited chan struct{} // capacity 1: a step waits
+	changed chan struct{} // signals that wanted has changed; capacity 1
+	awaited chan struct{} // signals that a caller is blocked in Await; capacity 1
 	ended   chan struct{}
 
-	mu      sync.Mutex // guards what follows
-	wanted  input
-	applied input
-	passed  chan struct{} // closed and replaced when applied is set
+	mu      sync.Mutex // guards the fields below
+	wanted  desiredConfig
+	applied desiredConfig
+	passed  chan struct{} // closed and replaced each time that applied is set
 	status  health.Proxy
 
-	certificates routing.Certificates // as the proxy has them
+	certificates routing.Certificates // the certificates last sent to the proxy
 }
 
-// input is all that the agent contributes to a pass.
-type input struct {
+// desiredConfig is everything from which the applier computes the node's network configuration.
+type desiredConfig struct {
 	version  uint64
 	state    *state.State
 	ill      map[string]string
-	keeper   string // its boot id
+	keeper   string // boot id of the keeper (process supervisor)
 	renewals int    // counts the calls of KeeperRenewed
 }
 
-// New returns a Network that does nothing before Run.
+// New returns a Network, which stays idle until Run is called.
 func New(cfg Config) *Network {
-	return &Network{cfg: cfg, files: newFiles(proxy.Home(cfg.Dir), cfg.Credentials),
+	return &Network{cfg: cfg, files: newProxyFiles(proxy.Home(cfg.Dir), cfg.Credentials),
 		ports:   sync.OnceValue(func() Ports { return cfg.Ports.withDefaults(context.Background()) }),
 		changed: make(chan struct{}, 1), awaited: make(chan struct{}, 1), ended: make(chan struct{}), passed: make(chan struct{})}
 }
 
-// Follow has a State put into force soon. ill has the keys of the instances here whose health check fails.
-// For a new generation or keeper it waits, because a closed port must be closed before the agent opens its address.
+// Follow asks Run to apply a State. ill has the keys of the local instances that fail their health check. After a new deployment or a keeper restart,
+// Follow waits for the result, because a port's firewall rule must exist before the agent opens the port.
 func (n *Network) Follow(ctx context.Context, s *state.State, ill map[string]string) {
 	n.mu.Lock()
 	before := n.wanted
 	boot, sameKeys := n.cfg.Keeper.Boot(), func(_, _ string) bool { return true }
-	if boot == before.keeper && before.state != nil && before.state.Newer(s) { // a step has overtaken the agent's loop
+	if boot == before.keeper && before.state != nil && before.state.Newer(s) { // another goroutine of the agent has already passed a newer State
 		s = before.state
 	}
 	if s != n.wanted.state || boot != n.wanted.keeper || !maps.EqualFunc(ill, n.wanted.ill, sameKeys) {
-		n.wanted = input{n.wanted.version + 1, s, ill, boot, before.renewals}
-		signal(n.changed)
+		n.wanted = desiredConfig{n.wanted.version + 1, s, ill, boot, before.renewals}
+		notifyNonBlocking(n.changed)
 	}
 	n.mu.Unlock()
 	if boot != before.keeper || s.Specs != before.state.Specs {
@@ -95,19 +95,19 @@ func (n *Network) Follow(ctx context.Context, s *state.State, ill map[string]str
 	}
 }
 
-// KeeperRenewed has the rules sent again, because the keeper's earlier program may have ignored parts of them.
+// KeeperRenewed resends the kernel rules after the keeper was upgraded in place, because its older program may have ignored some of them.
 func (n *Network) KeeperRenewed() {
 	n.mu.Lock()
 	defer n.mu.Unlock()
 	if n.wanted.state != nil {
 		n.wanted.version++
 		n.wanted.renewals++
-		signal(n.changed)
+		notifyNonBlocking(n.changed)
 	}
 }
 
-// Await returns when a State that was given to Follow is in force, or when that has failed. A failure is a problem of the node,
-// and stops no service.
+// Await returns when a State passed to Follow has been applied, or applying it has failed. A failure is reported as a problem of the node, and stops
+// no service.
 func (n *Network) Await(ctx context.Context, s *state.State) {
 	for {
 		n.mu.Lock()
@@ -116,7 +116,7 @@ func (n *Network) Await(ctx context.Context, s *state.State) {
 		if applied.version == wanted.version || applied.keeper == wanted.keeper && !s.Newer(applied.state) {
 			return
 		}
-		signal(n.awaited)
+		notifyNonBlocking(n.awaited)
 		select {
 		case <-passed:
 		case <-n.ended:
@@ -127,7 +127,7 @@ func (n *Network) Await(ctx context.Context, s *state.State) {
 	}
 }
 
-func signal(c chan<- struct{}) {
+func notifyNonBlocking(c chan<- struct{}) {
 	select {
 	case c <- struct{}{}:
 	default:
@@ -135,18 +135,18 @@ func signal(c chan<- struct{}) {
 }
 
 const (
-	// A pass costs time for each route. Unless a step waits, a rest after it makes one pass of a burst of changes.
-	restPerRoute = 200 * time.Microsecond
-	maxRest      = time.Second
+	// Applying costs time for each route. So Run pauses afterwards, unless Await is waiting, and a burst of changes is applied in one go.
+	pausePerRoute = 200 * time.Microsecond
+	maxApplyPause = time.Second
 
-	firstRetry = 20 * time.Millisecond
-	lastRetry  = 5 * time.Second
+	minRetryDelay = 20 * time.Millisecond
+	maxRetryDelay = 5 * time.Second
 )
 
-// Run works until ctx ends. What it has set stays in force afterwards.
+// Run applies each State passed to Follow, until ctx ends. The network configuration stays in effect after Run returns.
 func (n *Network) Run(ctx context.Context) error {
 	defer close(n.ended)
-	a, retry := n.newApplier(), wait.Backoff{First: firstRetry, Most: lastRetry}
+	a, retry := n.newApplier(), wait.Backoff{First: minRetryDelay, Most: maxRetryDelay}
 	for wait.Until(ctx, time.Time{}, n.changed); ctx.Err() == nil; {
 		n.mu.Lock()
 		in := n.wanted
@@ -158,18 +158,18 @@ func (n *Network) Run(ctx context.Context) error {
 		if ctx.Err() != nil {
 			break
 		}
-		n.record(in, status)
+		n.recordApplied(in, status)
 		next := a.hosts.expiry
 		if !complete {
 			next = time.Now().Add(retry.Next())
 		}
-		wait.For(ctx, min(time.Duration(len(a.stored.Table.Routes))*restPerRoute, maxRest), n.awaited)
+		wait.For(ctx, min(time.Duration(len(a.stored.Table.Routes))*pausePerRoute, maxApplyPause), n.awaited)
 		wait.Until(ctx, next, n.changed, n.cfg.Relay.Outdated(), a.hosts.answered)
 	}
 	return nil
 }
 
-func (n *Network) record(in input, status health.Proxy) {
+func (n *Network) recordApplied(in desiredConfig, status health.Proxy) {
 	n.mu.Lock()
 	defer n.mu.Unlock()
 	if status.Fault != "" && n.status.Fault == "" {
@@ -179,7 +179,7 @@ func (n *Network) record(in input, status health.Proxy) {
 	n.applied, n.status, n.passed = in, status, make(chan struct{})
 }
 
-// Status says where the ingress listens, and what is wrong.
+// Status returns the ports on which the ingress listens, and any faults or crashes of the proxy.
 func (n *Network) Status(ctx context.Context) health.Proxy {
 	n.mu.Lock()
 	status := n.status
@@ -190,18 +190,18 @@ func (n *Network) Status(ctx context.Context) health.Proxy {
 	return status
 }
 
-// IngressPorts returns the ports on which this node serves ingresses, if it has any.
+// IngressPorts returns the HTTP and HTTPS ports that this node uses for ingresses, whether or not any are deployed.
 func (n *Network) IngressPorts() (http, https int) { return n.ports().HTTP, n.ports().HTTPS }
 
-// SetFloating gives the node's claims on floating addresses to its keeper.
+// SetFloating tells the keeper (process supervisor) which floating IP addresses this node should hold.
 func (n *Network) SetFloating(ctx context.Context, claims floating.Claims) (map[netip.Addr]floating.Status, error) {
 	return n.cfg.Keeper.SetFloating(ctx, claims)
 }
 
-// Stats returns the counts of the proxy.
+// Stats returns the proxy's traffic counters.
 func (n *Network) Stats(ctx context.Context) (proxy.Stats, error) { return n.files.home.Stats(ctx) }
 
-// SetCertificates returns when the proxy serves these certificates and challenges, or will when it starts.
+// SetCertificates sends TLS certificates and ACME challenges to the proxy. A proxy that is not running loads them when it starts.
 func (n *Network) SetCertificates(ctx context.Context, c routing.Certificates) error {
 	err := n.files.publish(ctx, proxy.FileCertificates, c)
 	if err == nil {

@@ -6,6 +6,7 @@ import (
 
 	"github.com/isonomia-mesh/isonomia/activate/keeper"
 	"github.com/isonomia-mesh/isonomia/internal/net/routing"
+	"github.com/isonomia-mesh/isonomia/internal/testkit"
 	"github.com/isonomia-mesh/isonomia/model/state"
 	"github.com/isonomia-mesh/isonomia/node/internal/net/proxy"
 )
@@ -45,18 +46,16 @@ type noRelay struct{ Relay }
 func (noRelay) Complete(t routing.Table) routing.Table { return t }
 
 func TestStaleStateKeepsTheRoutes(t *testing.T) {
-	files := newFiles(proxy.Home(t.TempDir()), nil)
+	files := newProxyFiles(proxy.Home(t.TempDir()), nil)
 	table := routing.Table{Routes: []routing.Route{{ID: 7}}, LastRoute: 7}
-	if err := files.publish(t.Context(), proxy.FileRoutes, stored{Routes: proxy.Routes{Table: table}, Keeper: "k", Index: 10}); err != nil {
-		t.Fatal(err)
-	}
+	testkit.Check(t, files.publish(t.Context(), proxy.FileRoutes, routesFile{Routes: proxy.Routes{Table: table}, Keeper: "k", Index: 10}))
 	for name, c := range map[string]struct {
 		keeper       string
 		epoch, index uint64
 		routes       int
 	}{"an old journal": {"k", 0, 9, 1}, "a newer State": {"k", 0, 11, 0}, "a recovered cluster": {"k", 1, 2, 0}, "a reboot": {"next", 0, 9, 0}} {
 		a := (&Network{cfg: Config{Relay: noRelay{}}, files: files}).newApplier()
-		a.build(t.Context(), input{version: 1, keeper: c.keeper, state: &state.State{Index: c.index, Cluster: state.Cluster{Epoch: c.epoch}}})
+		a.buildRoutes(t.Context(), desiredConfig{version: 1, keeper: c.keeper, state: &state.State{Index: c.index, Cluster: state.Cluster{Epoch: c.epoch}}})
 		if got := a.stored.Table; len(got.Routes) != c.routes || got.LastRoute != table.LastRoute {
 			t.Errorf("after %s: %+v", name, got)
 		}

@@ -12,8 +12,8 @@ import (
 	"github.com/isonomia-mesh/isonomia/node/internal/net/proxy"
 )
 
-// Obstacles looks at what keeps this node from serving visitors now. known is false before the first pass. It starts no proxy and
-// wakes no service, so the way to the instances is judged only once a client has come.
+// Obstacles returns the reasons why this node cannot serve outside clients now. known is false until a State has been applied. Obstacles starts no
+// proxy and wakes no service, so an unreachable instance is noticed only after a client has connected.
 func (n *Network) Obstacles(ctx context.Context) (obstacles []state.Obstacle, known bool) {
 	n.mu.Lock()
 	known, obstacles = n.applied.state != nil, routing.KeyObstacles(n.certificates.Lacking)
@@ -30,14 +30,14 @@ func (n *Network) Obstacles(ctx context.Context) (obstacles []state.Obstacle, kn
 	return obstacles, known
 }
 
-// secure reports whether HTTPS works here for a host.
-func (n *Network) secure(host string) bool {
+// canServeHTTPS reports whether this node listens for HTTPS and has a certificate for host.
+func (n *Network) canServeHTTPS(host string) bool {
 	n.mu.Lock()
 	defer n.mu.Unlock()
 	return n.status.HTTPS != 0 && slices.ContainsFunc(n.certificates.Certificates, func(c routing.Certificate) bool { return slices.Contains(c.Hosts, host) })
 }
 
-// portObstacle describes a socket that the ingress lacks. A port that an outgoing service is about to hand over is no obstacle.
+// portObstacle describes a port that the ingress could not bind. It returns nil if an obsolete service is about to release the port.
 func portObstacle(s *state.State, node, socket string, port int, why string) []state.Obstacle {
 	for r := range s.PortHolders(node, port) {
 		if r.Obsolete {
@@ -51,7 +51,7 @@ func portObstacle(s *state.State, node, socket string, port int, why string) []s
 	return []state.Obstacle{{Kind: kind, Detail: fmt.Sprintf("%d: %s", port, why)}}
 }
 
-// TakenPorts tries the ports that an ingress would need here, and describes those that another program has.
+// TakenPorts tries to bind the ports that an ingress would need on this node, and describes each port that another program occupies.
 func (n *Network) TakenPorts(ctx context.Context, s *state.State, tls bool) (taken []string) {
 	status, wanted := n.Status(ctx), n.ports()
 	for _, p := range []struct {
@@ -59,7 +59,7 @@ func (n *Network) TakenPorts(ctx context.Context, s *state.State, tls bool) (tak
 		port, held int
 		needed     bool
 	}{{"HTTP", wanted.HTTP, status.HTTP, true}, {"HTTPS", wanted.HTTPS, status.HTTPS, tls}} {
-		if !p.needed || p.held != 0 || serviceAt(s, n.cfg.Node, p.port) != "" { // the plan knows of services
+		if !p.needed || p.held != 0 || serviceUsingPort(s, n.cfg.Node, p.port) != "" { // a conflict with a service is reported by the deployment plan
 			continue
 		}
 		err := activate.CheckPort(ctx, p.name, n.cfg.ingressHost(s, n.cfg.Node), p.port, func(pid int) bool { return pid != 0 && pid == n.cfg.Keeper.PID() })

@@ -21,10 +21,10 @@ import (
 	"github.com/isonomia-mesh/isonomia/node/internal/net/proxy"
 )
 
-// Ports are those of the ingress. 0 stands for the usual one, or for 8080 and 8443 if the agent may not bind that.
+// Ports are the HTTP and HTTPS ports of the ingress. 0 means 80 and 443, or 8080 and 8443 if the agent may not bind those.
 type Ports struct{ HTTP, HTTPS int }
 
-// Check refuses ports that cannot work.
+// Check returns an error if a port is out of range, or if both ports are the same.
 func (p Ports) Check() error {
 	const flags = "(--ingress-http-port, --ingress-https-port)"
 	for _, port := range []int{p.HTTP, p.HTTPS} {
@@ -38,7 +38,7 @@ func (p Ports) Check() error {
 	return nil
 }
 
-func (p Ports) areUsual() bool {
+func (p Ports) areDefault() bool {
 	return cmp.Or(p.HTTP, state.HTTPPort) == state.HTTPPort && cmp.Or(p.HTTPS, state.HTTPSPort) == state.HTTPSPort
 }
 
@@ -53,7 +53,7 @@ func (p Ports) withDefaults(ctx context.Context) Ports {
 	return Ports{orUsual(p.HTTP, state.HTTPPort), orUsual(p.HTTPS, state.HTTPSPort)}
 }
 
-// wantedSockets returns the sockets that the routes need, by name.
+// wantedSockets returns the listening sockets that the proxy needs for the given routes, by socket name.
 func wantedSockets(s *state.State, routes proxy.Routes, cfg Config, ports func() Ports) map[string]keeper.ProxySocket {
 	table, sockets := routes.Table, map[string]keeper.ProxySocket{}
 	if len(table.Routes) > 0 {
@@ -66,7 +66,7 @@ func wantedSockets(s *state.State, routes proxy.Routes, cfg Config, ports func()
 		}
 	}
 	if len(table.Peers) > 0 && s.Version >= state.NetworkVersion {
-		linkHost, digits, _ := net.SplitHostPort(cfg.Bind) // the mesh listens there
+		linkHost, digits, _ := net.SplitHostPort(cfg.Bind) // cfg.Bind is valid, because the node already listens on it
 		servedHere := func(r routing.Route) bool { return r.Node == table.Node || r.LeadsTo(table.Node) }
 		isCalled := table.HasMirror || slices.ContainsFunc(table.Routes, servedHere)
 		if port, _ := strconv.Atoi(digits); port != 0 && isCalled {
@@ -87,14 +87,15 @@ func wantedSockets(s *state.State, routes proxy.Routes, cfg Config, ports func()
 	return sockets
 }
 
-// relaySockets returns the sockets behind a node's shared and former ports.
+// relaySockets returns the proxy sockets for shared ports (open on every node), and for the ports of services that have moved off this node.
 func relaySockets(s *state.State, node string) map[routing.Target]keeper.ProxySocket {
 	sockets := map[routing.Target]keeper.ProxySocket{}
 	host := s.ListenHost(node)
 	for _, target := range forward.SharedTargets(s) {
 		sockets[target] = keeper.ProxySocket{Host: host, TCP: true}
 	}
-	// With a socket on all addresses, the keeper opens the port wherever it is published. Only BPF keeps strangers from the socket itself.
+	// If the socket listens on all IP addresses, the keeper can open the port wherever it is published. This needs BPF, which blocks outside access
+	// to the socket itself.
 	if !hostaddr.IsLoopback(host) && s.Nodes.At(node).Redirects() {
 		host = ""
 	}
@@ -105,7 +106,7 @@ func relaySockets(s *state.State, node string) map[routing.Target]keeper.ProxySo
 	return sockets
 }
 
-// ingressHost returns where a node's ingress listens; "" = on all addresses.
+// ingressHost returns the IP address on which a node's ingress listens, or "" for all addresses.
 func (c Config) ingressHost(s *state.State, node string) string {
 	if c.Address.IsValid() {
 		return c.Address.String()
@@ -116,9 +117,9 @@ func (c Config) ingressHost(s *state.State, node string) string {
 	return ""
 }
 
-// serviceAt names a service that has or gets a port of the node; "" if none does. The proxy leaves such a port alone, even while
-// it is free: a service must not lose its port in a restart.
-func serviceAt(s *state.State, node string, port int) string {
+// serviceUsingPort returns the service that uses or will use a port of the node, or "". The proxy must not bind such a port even while it is free, or
+// the service would lose its port during a restart.
+func serviceUsingPort(s *state.State, node string, port int) string {
 	for r := range s.PortHolders(node, port) {
 		if !r.Obsolete || r.Phase.Alive() {
 			return r.Service

@@ -8,8 +8,8 @@ import (
 	"github.com/isonomia-mesh/isonomia/node/internal/net/proxy"
 )
 
-// Withdraw makes this node's instances the last resort of their routes, so that the proxy leads clients to other nodes.
-// Call it after Run, when the machine shuts down: State shows that only after the instances have stopped.
+// Withdraw makes this node's instances the last resort of their routes, so that the proxy sends clients to other nodes. Call it after Run has
+// returned, when the machine shuts down: State shows the shutdown only after the instances have stopped.
 func (n *Network) Withdraw(ctx context.Context) {
 	routes := n.newApplier().stored
 	if len(routes.Table.Routes) == 0 {

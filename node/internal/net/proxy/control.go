@@ -22,24 +22,24 @@ import (
 )
 
 const (
-	controlTimeout = 3 * time.Second
-	maxAnswer      = 16 << 20
+	controlTimeout          = 3 * time.Second
+	maxControlResponseBytes = 16 << 20
 )
 
-// Stats are the counts of one proxy since its start.
+// Stats are the counters of one proxy process since it started.
 type Stats struct {
 	Draining bool            `json:"draining,omitempty"`
 	Forward  forward.Stats   `json:"forward"`
 	Ingress  accesslog.Stats `json:"ingress"`
 }
 
-// control answers the agent. A file's new content comes with the request, so that a proxy on a full disk still follows.
-func (p *process) control() http.Handler {
+// controlHandler serves the agent's requests. A file's new content is sent in the request, so that the proxy gets updates even if the disk is full.
+func (p *proxyProcess) controlHandler() http.Handler {
 	mux := http.NewServeMux()
 	mux.HandleFunc("PUT /files/{name}", func(w http.ResponseWriter, r *http.Request) {
 		content, err := io.ReadAll(r.Body)
 		if err == nil {
-			err = p.load(File(r.PathValue("name")), content)
+			err = p.loadFile(File(r.PathValue("name")), content)
 		}
 		if err != nil {
 			http.Error(w, err.Error(), http.StatusBadRequest)
@@ -64,10 +64,10 @@ func (p *process) control() http.Handler {
 	return mux
 }
 
-// CutOff has the proxy that takes new connections try its ways to the instances of its sites. running is false if none runs, or one
-// of an earlier release.
+// CutOff asks the active proxy which of its sites have instances that it cannot reach. running is false if no proxy runs, or if the proxy is of an
+// earlier release.
 func (h Home) CutOff(ctx context.Context) (obstacles []state.Obstacle, running bool, err error) {
-	answers, err := h.askAll(ctx, http.MethodGet, "/cut-off", nil)
+	answers, err := h.requestAllProxies(ctx, http.MethodGet, "/cut-off", nil)
 	for _, answer := range answers {
 		if json.Unmarshal(answer, &obstacles) == nil {
 			return obstacles, true, nil
@@ -81,15 +81,15 @@ func (h Home) CutOff(ctx context.Context) (obstacles []state.Obstacle, running b
 
 var errUnknownRequest = errors.New("the proxy process runs an earlier release")
 
-// Load returns when every running proxy goes by the new content of a file. Write the file first, for one that starts meanwhile.
+// Load sends a file's new content to every running proxy, and returns when all use it. Write the file first, for a proxy that starts meanwhile.
 func (h Home) Load(ctx context.Context, f File, content []byte) error {
-	_, err := h.askAll(ctx, http.MethodPut, "/files/"+string(f), content)
+	_, err := h.requestAllProxies(ctx, http.MethodPut, "/files/"+string(f), content)
 	return err
 }
 
-// Stats returns those of the proxy that takes new connections. They are zero while none runs.
+// Stats returns the counters of the active proxy, ignoring proxies that are draining. They are zero while no proxy runs.
 func (h Home) Stats(ctx context.Context) (Stats, error) {
-	answers, err := h.askAll(ctx, http.MethodGet, "/stats", nil)
+	answers, err := h.requestAllProxies(ctx, http.MethodGet, "/stats", nil)
 	for _, answer := range answers {
 		var stats Stats
 		if json.Unmarshal(answer, &stats) == nil && !stats.Draining {
@@ -99,10 +99,10 @@ func (h Home) Stats(ctx context.Context) (Stats, error) {
 	return Stats{}, err
 }
 
-// Tally returns the recent requests of all running proxies. One of an earlier release adds none; one that hangs is an error.
+// Tally sums the recent requests of all running proxies. A proxy of an earlier release is skipped; a proxy that hangs causes an error.
 func (h Home) Tally(ctx context.Context, q accesslog.TallyQuery) (accesslog.Tallies, error) {
-	body, _ := json.Marshal(q) // texts and numbers always encode
-	answers, err := h.askAll(ctx, http.MethodPost, "/tally", body)
+	body, _ := json.Marshal(q) // cannot fail: q has only strings and numbers
+	answers, err := h.requestAllProxies(ctx, http.MethodPost, "/tally", body)
 	if errors.Is(err, context.DeadlineExceeded) {
 		return nil, err
 	}
@@ -116,14 +116,14 @@ func (h Home) Tally(ctx context.Context, q accesslog.TallyQuery) (accesslog.Tall
 	return all, nil
 }
 
-func (h Home) askAll(ctx context.Context, method, path string, body []byte) ([][]byte, error) {
+func (h Home) requestAllProxies(ctx context.Context, method, path string, body []byte) ([][]byte, error) {
 	sockets := handoff.Controls(string(h))
 	answers, errs := make([][]byte, len(sockets)), make([]error, len(sockets))
 	var all sync.WaitGroup
 	for i, socket := range sockets {
 		all.Go(func() {
-			answer, err := h.ask(ctx, socket, method, path, body)
-			if answers[i] = answer; err != nil && !hasEnded(err) {
+			answer, err := h.requestProxy(ctx, socket, method, path, body)
+			if answers[i] = answer; err != nil && !isProxyGone(err) {
 				errs[i] = fmt.Errorf("ask the proxy: %w", err)
 			}
 		})
@@ -132,11 +132,11 @@ func (h Home) askAll(ctx context.Context, method, path string, body []byte) ([][
 	return answers, errors.Join(errs...)
 }
 
-func hasEnded(err error) bool {
+func isProxyGone(err error) bool {
 	return errors.Is(err, fs.ErrNotExist) || errors.Is(err, syscall.ECONNREFUSED)
 }
 
-func (h Home) ask(ctx context.Context, socket, method, path string, body []byte) ([]byte, error) {
+func (h Home) requestProxy(ctx context.Context, socket, method, path string, body []byte) ([]byte, error) {
 	ctx, cancel := context.WithTimeout(ctx, controlTimeout)
 	defer cancel()
 	request, err := http.NewRequestWithContext(ctx, method, "http://proxy"+path, bytes.NewReader(body))
@@ -144,7 +144,7 @@ func (h Home) ask(ctx context.Context, socket, method, path string, body []byte)
 		return nil, err
 	}
 	transport := http.Transport{DisableKeepAlives: true, DialContext: func(ctx context.Context, _, _ string) (net.Conn, error) {
-		dir, err := os.Open(h.path("")) // the whole path may be too long for a socket
+		dir, err := os.Open(h.path("")) // connect through /proc/self/fd, because the full path may be too long for a Unix socket
 		if err != nil {
 			return nil, err
 		}
@@ -156,7 +156,7 @@ func (h Home) ask(ctx context.Context, socket, method, path string, body []byte)
 		return nil, err
 	}
 	defer response.Body.Close()
-	answer, err := io.ReadAll(io.LimitReader(response.Body, maxAnswer))
+	answer, err := io.ReadAll(io.LimitReader(response.Body, maxControlResponseBytes))
 	if response.StatusCode == http.StatusNotFound {
 		return nil, errUnknownRequest
 	}

@@ -15,31 +15,31 @@ import (
 	"github.com/isonomia-mesh/isonomia/model/state"
 )
 
-// File names one of the proxy's files.
+// File is the name of one of the proxy's configuration files.
 type File string
 
-// The files. An old proxy reads those of a new agent, so fields are only added.
+// The proxy's configuration files. An old proxy may read files written by a newer agent, so their fields may be added but never changed.
 const (
-	FileRoutes       File = "routes.json"       // Routes
-	FileCertificates File = "certificates.json" // routing.Certificates
-	FileIdentity     File = "link.pem"          // read only at the start
+	FileRoutes       File = "routes.json"       // contains Routes
+	FileCertificates File = "certificates.json" // contains routing.Certificates
+	FileIdentity     File = "link.pem"          // credentials for connections to other nodes; read only when the proxy starts
 )
 
-// Directories, from that of the proxy.
+// These paths are relative to the proxy's directory.
 const (
 	accessLogDir = "access"
 	packagesDir  = "../packages"
 )
 
-// Routes is what a proxy serves. Sites and their routes change together.
+// Routes is the routing configuration of a proxy. Sites and the routing table are in one file, so that they change together.
 type Routes struct {
 	Table routing.Table  `json:"table"`
 	Sites []routing.Site `json:"sites,omitempty"`
-	// Unbound has the ports that the ingress lacks.
+	// Unbound describes the ports that the ingress could not bind.
 	Unbound []state.Obstacle `json:"unbound,omitempty"`
 }
 
-// The names of the sockets that the keeper holds.
+// The names of the listening sockets that the keeper (process supervisor) holds for the proxy.
 const (
 	SocketFront = "front"
 	SocketLink  = "link"
@@ -48,37 +48,38 @@ const (
 	SocketHTTPS = "https"
 	SocketHTTP3 = "http3"
 
-	sharedPrefix = "shared "
-	slotsPrefix  = "slots "
+	sharedSocketPrefix = "shared "
+	slotSocketPrefix   = "slots "
 )
 
-// SlotSocket returns the name of a slot's front.
-func SlotSocket(s routing.Slot) string { return slotsPrefix + strconv.Itoa(s.Front()) }
+// SlotSocket returns the name of the proxy socket to which the kernel redirects the connections of a routing slot.
+func SlotSocket(s routing.Slot) string { return slotSocketPrefix + strconv.Itoa(s.Front()) }
 
-func slotFront(socket string) (index int, ok bool) {
-	digits, ok := strings.CutPrefix(socket, slotsPrefix)
+func parseSlotSocketName(socket string) (index int, ok bool) {
+	digits, ok := strings.CutPrefix(socket, slotSocketPrefix)
 	index, err := strconv.Atoi(digits)
 	return index, ok && err == nil
 }
 
-// SharedSocket returns the name of the socket behind a shared or former port.
+// SharedSocket returns the name of the proxy socket for a shared port (open on every node), or for the port of a service that has moved off this
+// node.
 func SharedSocket(t routing.Target) string {
-	b, _ := json.Marshal(t) // it has only strings
-	return sharedPrefix + string(b)
+	b, _ := json.Marshal(t) // cannot fail: a Target has only strings
+	return sharedSocketPrefix + string(b)
 }
 
-func sharedTarget(socket string) (t routing.Target, ok bool) {
-	text, ok := strings.CutPrefix(socket, sharedPrefix)
+func parseSharedSocketName(socket string) (t routing.Target, ok bool) {
+	text, ok := strings.CutPrefix(socket, sharedSocketPrefix)
 	ok = ok && json.Unmarshal([]byte(text), &t) == nil
 	return t, ok
 }
 
-// Home is the data directory of a node, through which the agent reaches its proxies.
+// Home is the path of a node's data directory. Its methods let the agent write the proxy's files and talk to the running proxies.
 type Home string
 
 func (h Home) path(f File) string { return filepath.Join(handoff.Dir(string(h)), string(f)) }
 
-// AccessLog returns the directory of the access log, the only one to which the proxy can write.
+// AccessLog returns the directory of the access log, which is the only directory that the proxy can write to.
 func (h Home) AccessLog() string { return h.path(accessLogDir) }
 
 // Prepare makes the proxy's directories.
@@ -90,7 +91,7 @@ func (h Home) Prepare() error {
 	if os.Geteuid() != 0 {
 		return nil
 	}
-	// New files get the directory's group.
+	// With the setgid bit, new files get the directory's group, so the proxy can read them.
 	return errors.Join(os.Chown(h.path(""), 0, handoff.UID), os.Chmod(h.path(""), 0o750|fs.ModeSetgid),
 		os.Chown(h.AccessLog(), handoff.UID, handoff.UID))
 }
@@ -98,7 +99,7 @@ func (h Home) Prepare() error {
 // Read returns the content of a file.
 func (h Home) Read(f File) ([]byte, error) { return os.ReadFile(h.path(f)) }
 
-// Write replaces a file. Only certificates are synced: after a power cut the agent writes the others before a proxy can start.
+// Write atomically replaces a file. Only certificates are fsynced: after a power cut, the agent rewrites the other files before a proxy can start.
 func (h Home) Write(f File, content []byte) error {
 	const mode = 0o640
 	if f == FileCertificates {
@@ -107,7 +108,7 @@ func (h Home) Write(f File, content []byte) error {
 	next := h.path(f + ".next")
 	err := os.WriteFile(next, content, mode)
 	if err == nil {
-		err = os.Chmod(next, mode) // whatever the umask is
+		err = os.Chmod(next, mode) // WriteFile's mode is reduced by the umask
 	}
 	if err != nil {
 		_ = os.Remove(next)

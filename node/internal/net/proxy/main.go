@@ -1,5 +1,5 @@
-// Package proxy is the process that carries a node's traffic between services, and its ingress. The keeper starts it and gives it
-// its sockets; the agent gives it its files. See DESIGN.md.
+// Package proxy is the process that forwards a node's traffic between services, and serves its ingress. The keeper (process supervisor) starts it and
+// passes it the listening sockets; the agent writes its configuration files. See DESIGN.md.
 package proxy
 
 import (
@@ -20,34 +20,34 @@ import (
 	"github.com/isonomia-mesh/isonomia/internal/net/handoff"
 )
 
-// Main is the proxy of a data directory. It takes over the process, and returns when it has drained.
+// Main runs the proxy of a data directory. It changes the process's user and working directory, and returns when all connections have drained.
 func Main(dataDir string) error {
 	channel, err := handoff.Open(handoff.ChannelFD)
 	if err != nil {
 		return err
 	}
 	runtime.MemProfileRate = 0
-	boundHeap(capacity.Memory())
-	signal.Reset(syscall.SIGTERM, syscall.SIGINT)                    // they end it, and the next client starts another
-	_ = os.WriteFile("/proc/self/comm", []byte("isonomia-proxy"), 0) // else top shows "exe"
-	log := slog.New(slog.NewTextHandler(boundedLog{os.Stderr}, nil)).With("pid", os.Getpid())
+	tuneGC(capacity.Memory())
+	signal.Reset(syscall.SIGTERM, syscall.SIGINT)                    // let these signals end the proxy; the next client connection starts a new one
+	_ = os.WriteFile("/proc/self/comm", []byte("isonomia-proxy"), 0) // otherwise top shows the process as "exe"
+	log := slog.New(slog.NewTextHandler(truncatingLog{os.Stderr}, nil)).With("pid", os.Getpid())
 	log.Info("the proxy starts")
-	// Its user may have no way to this directory.
+	// Change directory before dropping root, because the proxy's user may not be allowed to traverse the parent directories.
 	if err := os.Chdir(handoff.Dir(dataDir)); err != nil {
 		return err
 	}
 	if err := dropRoot(); err != nil {
 		return fmt.Errorf("become user %d: %w", handoff.UID, err)
 	}
-	p, err := open(log)
+	p, err := newProxyProcess(log)
 	if err != nil {
 		return err
 	}
 	if control, err := net.FileListener(os.NewFile(handoff.ControlFD, "control")); err != nil {
 		log.Error("the agent cannot reach this proxy", "err", err)
 	} else {
-		// One request at a time, so that one which the agent has given up never overtakes a later one.
-		server := http.Server{Handler: p.control(), ReadTimeout: controlTimeout}
+		// Serve one request at a time, so that a request that the agent has abandoned never overtakes a later one.
+		server := http.Server{Handler: p.controlHandler(), ReadTimeout: controlTimeout}
 		go func() { _ = server.Serve(netutil.LimitListener(control, 1)) }()
 	}
 	return p.run(channel)
@@ -59,20 +59,20 @@ func dropRoot() error {
 	}
 	keeper := os.Getppid()
 	err := errors.Join(syscall.Setgroups(nil), syscall.Setgid(handoff.UID), syscall.Setuid(handoff.UID),
-		unix.Prctl(unix.PR_SET_PDEATHSIG, uintptr(unix.SIGKILL), 0, 0, 0)) // a change of user clears it
+		unix.Prctl(unix.PR_SET_PDEATHSIG, uintptr(unix.SIGKILL), 0, 0, 0)) // set last, because a change of user clears the parent-death signal
 	if os.Getppid() != keeper {
 		return errors.New("the keeper process, which supervises the proxy, has exited")
 	}
 	return err
 }
 
-// boundedLog begins anew when it is full. The proxy may not rename it.
-type boundedLog struct{ file *os.File }
+// truncatingLog empties the log file when it is full. The proxy has no permission to rotate the file by renaming it.
+type truncatingLog struct{ file *os.File }
 
-const maxLog = 4 << 20
+const maxLogBytes = 4 << 20
 
-func (l boundedLog) Write(line []byte) (int, error) {
-	if info, err := l.file.Stat(); err == nil && info.Size() > maxLog {
+func (l truncatingLog) Write(line []byte) (int, error) {
+	if info, err := l.file.Stat(); err == nil && info.Size() > maxLogBytes {
 		_ = l.file.Truncate(0)
 	}
 	return l.file.Write(line)

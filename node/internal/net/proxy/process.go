@@ -23,27 +23,28 @@ import (
 	"github.com/isonomia-mesh/isonomia/node/internal/net/resolver"
 )
 
-// maxDrain is how long a replaced proxy keeps its connections. Most pools of database connections renew theirs within that time.
-const maxDrain = time.Hour
+// maxDrainTime is how long a replaced proxy keeps its connections open. Most database connection pools renew their connections within this time.
+const maxDrainTime = time.Hour
 
-// process joins the parts of a proxy.
-type process struct {
+// proxyProcess combines the forwarder, the ingress and the DNS resolver of a running proxy.
+type proxyProcess struct {
 	log      *slog.Logger
 	forward  *forward.Forwarder
 	ingress  *ingress.Server
 	resolver *resolver.Resolver
-	systems  atomic.Pointer[map[netip.Addr]string] // by the address at which their DNS queries arrive
+	systems  atomic.Pointer[map[netip.Addr]string] // system names, by the local address at which each system's DNS queries arrive
 	draining atomic.Bool
 	serving  sync.WaitGroup
 }
 
-// open reads the files in the working directory. One that is damaged stops only what needs it, until the agent sends it again.
-func open(log *slog.Logger) (*process, error) {
+// newProxyProcess loads the configuration files from the working directory. A damaged file disables only what depends on it, until the agent resends
+// it.
+func newProxyProcess(log *slog.Logger) (*proxyProcess, error) {
 	credentials, err := os.ReadFile(string(FileIdentity))
 	if err != nil {
 		return nil, err
 	}
-	p := &process{log: log, resolver: resolver.New(resolver.MachineUpstreams)}
+	p := &proxyProcess{log: log, resolver: resolver.New(resolver.MachineUpstreams)}
 	if p.forward, err = forward.New(forward.Config{Credentials: credentials, Dir: ".", Log: log}); err != nil {
 		return nil, err
 	}
@@ -52,7 +53,7 @@ func open(log *slog.Logger) (*process, error) {
 	for _, name := range []File{FileRoutes, FileCertificates} {
 		content, err := os.ReadFile(string(name))
 		if err == nil {
-			err = p.load(name, content)
+			err = p.loadFile(name, content)
 		}
 		if err != nil && !errors.Is(err, fs.ErrNotExist) {
 			log.Error("reading a configuration file of the proxy failed", "file", name, "err", err)
@@ -61,8 +62,8 @@ func open(log *slog.Logger) (*process, error) {
 	return p, nil
 }
 
-// load ignores the files of later releases.
-func (p *process) load(name File, content []byte) error {
+// loadFile applies the content of a configuration file. It ignores unknown file names, which come from later releases.
+func (p *proxyProcess) loadFile(name File, content []byte) error {
 	switch name {
 	case FileRoutes:
 		var r Routes
@@ -74,7 +75,7 @@ func (p *process) load(name File, content []byte) error {
 			systems[routing.ResolverAddress(name.System)] = name.System
 		}
 		p.ingress.SetUnbound(r.Unbound)
-		p.ingress.SetSites(r.Sites) // first, so that a request whose route ends finds the site's new service
+		p.ingress.SetSites(r.Sites) // before the table, so that a request whose route disappears finds the site's new service
 		p.forward.SetTable(r.Table)
 		p.resolver.SetNames(r.Table.AllNames())
 		p.systems.Store(&systems)
@@ -90,10 +91,10 @@ func (p *process) load(name File, content []byte) error {
 	return nil
 }
 
-func (p *process) systemAt(local netip.Addr) string { return (*p.systems.Load())[local] }
+func (p *proxyProcess) systemAt(local netip.Addr) string { return (*p.systems.Load())[local] }
 
-// run serves the keeper's sockets until it closes the channel, and then drains.
-func (p *process) run(channel *net.UnixConn) error {
+// run serves the sockets that the keeper sends, until the keeper closes the channel. It then waits for the open connections to end.
+func (p *proxyProcess) run(channel *net.UnixConn) error {
 	ctx, cut := context.WithCancel(context.Background())
 	defer cut()
 	sockets := map[string]handoff.Socket{}
@@ -109,13 +110,13 @@ func (p *process) run(channel *net.UnixConn) error {
 		delete(sockets, s.Name)
 		if s.TCP != nil || s.UDP != nil {
 			sockets[s.Name] = s
-			p.serve(ctx, s)
+			p.serveSocket(ctx, s)
 		}
 	}
 	p.log.Info("the proxy drains: it accepts no new connections, and exits when the open ones have ended")
 	p.draining.Store(true)
-	time.AfterFunc(maxDrain, cut)
-	delete(sockets, SocketHTTP3) // its connections need it
+	time.AfterFunc(maxDrainTime, cut)
+	delete(sockets, SocketHTTP3) // leave this UDP socket open, because established QUIC connections still use it
 	for _, s := range sockets {
 		s.Close()
 	}
@@ -125,11 +126,11 @@ func (p *process) run(channel *net.UnixConn) error {
 	return nil
 }
 
-// serve gives a socket to its part. Connections outlast their socket, but not ctx.
-func (p *process) serve(ctx context.Context, s handoff.Socket) {
+// serveSocket passes a socket to the forwarder, the ingress or the resolver. Connections survive the closing of their listener, but end with ctx.
+func (p *proxyProcess) serveSocket(ctx context.Context, s handoff.Socket) {
 	logged := func(serve func() error) {
 		p.serving.Go(func() {
-			// A listener that the keeper has shut down gives EINVAL.
+			// Accept returns EINVAL on a listener that the keeper has shut down.
 			if err := serve(); err != nil && !errors.Is(err, net.ErrClosed) && !errors.Is(err, syscall.EINVAL) {
 				p.log.Warn("the proxy has stopped serving a socket", "socket", s.Name, "err", err)
 			}
@@ -151,11 +152,11 @@ func (p *process) serve(ctx context.Context, s handoff.Socket) {
 	case SocketHTTP3:
 		logged(func() error { return p.ingress.ServeQUIC(s.UDP) })
 	default:
-		if index, ok := slotFront(s.Name); ok {
+		if index, ok := parseSlotSocketName(s.Name); ok {
 			p.serving.Go(func() { p.forward.ServeSlots(ctx, s.TCP, index) })
 			p.serving.Go(func() { p.forward.ServeSlotDatagrams(ctx, s.UDP, index) })
 		}
-		if target, ok := sharedTarget(s.Name); ok {
+		if target, ok := parseSharedSocketName(s.Name); ok {
 			p.serving.Go(func() { p.forward.ServeShared(ctx, s.TCP, target) })
 			if s.UDP != nil {
 				p.serving.Go(func() { p.forward.ServeSharedDatagrams(ctx, s.UDP, target) })

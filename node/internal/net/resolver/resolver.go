@@ -1,5 +1,5 @@
-// Package resolver is the DNS server for programs that do not read /etc/hosts. It answers for the names of services, and forwards
-// other questions to the machine's resolvers. It has no cache.
+// Package resolver is the DNS server for programs that do not read /etc/hosts. It answers queries for service names, and forwards all other queries
+// to the machine's resolvers. It has no cache.
 package resolver
 
 import (
@@ -16,39 +16,40 @@ import (
 )
 
 const (
-	maxForwards       = 256              // questions of one system that wait for an upstream
-	maxUpstreams      = 3                // as in glibc
-	upstreamTimeout   = 15 * time.Second // longer than clients usually wait
-	nextUpstreamAfter = 2 * time.Second
-	maxDatagram       = 4096
+	maxPendingForwards = 256              // queries of one system that may wait for an upstream server at the same time
+	maxUpstreams       = 3                // the same limit as in glibc
+	upstreamTimeout    = 15 * time.Second // longer than DNS clients usually wait
+	nextUpstreamAfter  = 2 * time.Second
+	maxDatagramBytes   = 4096
 )
 
-// Resolver answers questions.
+// Resolver answers DNS queries.
 type Resolver struct {
-	// OnUnknownHost, if set, is told the hosts whose address a resolver without upstreams is asked for in vain.
+	// OnUnknownHost, if set, is called for each A query for an unknown name. It is used only by a Resolver without upstream servers.
 	OnUnknownHost func(name string)
 
 	upstreams func() []string
 	zone      atomic.Pointer[zone]
 
 	mu       sync.Mutex
-	forwards map[string]int // by system
+	forwards map[string]int // number of forwarded queries in flight, by system
 }
 
-// New returns a resolver without names. upstreams returns the servers for other names, as HOST:PORT; if it is nil, none exist.
+// New returns a Resolver that knows no names yet. upstreams returns the servers (HOST:PORT) for all other names; if it is nil, other names do not
+// exist.
 func New(upstreams func() []string) *Resolver {
 	r := &Resolver{upstreams: upstreams, forwards: map[string]int{}}
 	r.SetNames(nil)
 	return r
 }
 
-// MachineUpstreams returns the servers that /etc/resolv.conf names now.
-func MachineUpstreams() []string { return upstreamsIn("/etc/resolv.conf") }
+// MachineUpstreams returns the name servers that /etc/resolv.conf currently lists.
+func MachineUpstreams() []string { return readUpstreams("/etc/resolv.conf") }
 
-func upstreamsIn(path string) (servers []string) {
+func readUpstreams(path string) (servers []string) {
 	conf, err := dns.ClientConfigFromFile(path)
 	if err != nil || len(conf.Servers) == 0 {
-		return []string{"127.0.0.1:53"} // as resolv.conf(5) says
+		return []string{"127.0.0.1:53"} // the default of resolv.conf(5)
 	}
 	for _, host := range conf.Servers[:min(len(conf.Servers), maxUpstreams)] {
 		servers = append(servers, net.JoinHostPort(host, conf.Port))
@@ -56,84 +57,84 @@ func upstreamsIn(path string) (servers []string) {
 	return servers
 }
 
-// SetNames replaces the names.
+// SetNames replaces the service names that the resolver answers for.
 func (r *Resolver) SetNames(names []routing.Name) { r.zone.Store(newZone(names)) }
 
-// handle passes the answer to a message of a system's service to send, at once or from another goroutine. It reports false for
-// what is no query, which gets no answer.
-func (r *Resolver) handle(system, network string, message []byte, send func([]byte)) bool {
+// handleQuery answers a DNS message from a service of system by calling send, at once or from another goroutine. If the message is not a query, it
+// sends nothing and returns false.
+func (r *Resolver) handleQuery(system, network string, message []byte, send func([]byte)) bool {
 	query := new(dns.Msg)
 	if query.Unpack(message) != nil || query.Response {
 		return false
 	}
-	if reply := r.answer(system, query); reply != nil {
-		send(pack(network, query, reply))
-	} else if !r.countForward(system, 1) {
-		send(pack(network, query, replyTo(query, dns.RcodeServerFailure)))
+	if reply := r.answerLocally(system, query); reply != nil {
+		send(packReply(network, query, reply))
+	} else if !r.tryAddForwards(system, 1) {
+		send(packReply(network, query, newReply(query, dns.RcodeServerFailure)))
 	} else {
 		go func() {
 			reply := r.forward(network, query)
-			r.countForward(system, -1)
-			send(pack(network, query, reply))
+			r.tryAddForwards(system, -1)
+			send(packReply(network, query, reply))
 		}()
 	}
 	return true
 }
 
-// answer returns nil if the query is for an upstream.
-func (r *Resolver) answer(system string, query *dns.Msg) *dns.Msg {
+// answerLocally returns the reply to a query, or nil if the query must be forwarded to an upstream server.
+func (r *Resolver) answerLocally(system string, query *dns.Msg) *dns.Msg {
 	if query.Opcode != dns.OpcodeQuery {
-		return replyTo(query, dns.RcodeNotImplemented)
+		return newReply(query, dns.RcodeNotImplemented)
 	}
 	if len(query.Question) != 1 {
-		return replyTo(query, dns.RcodeFormatError)
+		return newReply(query, dns.RcodeFormatError)
 	}
 	q := query.Question[0]
 	switch records, known := r.zone.Load().lookUp(system, q); {
 	case q.Qclass != dns.ClassINET || q.Qtype == dns.TypeAXFR || q.Qtype == dns.TypeIXFR:
-		return replyTo(query, dns.RcodeRefused)
+		return newReply(query, dns.RcodeRefused)
 	case known:
-		reply := replyTo(query, dns.RcodeSuccess)
+		reply := newReply(query, dns.RcodeSuccess)
 		reply.Authoritative, reply.Answer = true, records
 		return reply
 	case r.upstreams == nil:
 		if r.OnUnknownHost != nil && q.Qtype == dns.TypeA {
 			r.OnUnknownHost(strings.TrimSuffix(q.Name, "."))
 		}
-		return replyTo(query, dns.RcodeNameError)
+		return newReply(query, dns.RcodeNameError)
 	}
 	return nil
 }
 
-func replyTo(query *dns.Msg, code int) *dns.Msg {
+func newReply(query *dns.Msg, code int) *dns.Msg {
 	reply := new(dns.Msg).SetRcode(query, code)
 	reply.RecursionAvailable = true
 	if query.IsEdns0() != nil {
-		reply.SetEdns0(maxDatagram, false)
+		reply.SetEdns0(maxDatagramBytes, false)
 	}
 	return reply
 }
 
-func pack(network string, query, reply *dns.Msg) []byte {
+func packReply(network string, query, reply *dns.Msg) []byte {
 	size := dns.MinMsgSize
 	if network == "tcp" {
 		size = dns.MaxMsgSize
 	} else if opt := query.IsEdns0(); opt != nil {
-		size = min(int(opt.UDPSize()), maxDatagram)
+		size = min(int(opt.UDPSize()), maxDatagramBytes)
 	}
 	reply.Truncate(size)
 	message, err := reply.Pack()
 	if err != nil {
-		message, _ = replyTo(query, dns.RcodeServerFailure).Pack() // it has only what was unpacked
+		message, _ = newReply(query, dns.RcodeServerFailure).Pack() // cannot fail: this reply contains only what was unpacked from the query
 	}
 	return message
 }
 
-// countForward changes the number of a system's waiting questions, unless there would be too many.
-func (r *Resolver) countForward(system string, by int) bool {
+// tryAddForwards adds by to a system's count of forwarded queries. It returns false, and adds nothing, if that would exceed the limit.
+func (r *Resolver) tryAddForwards(system string, by int) bool {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	if r.forwards[system]+by > maxForwards {
+	if r.forwards[system]+by > maxPendingForwards {
 		return false
 	}
 	if r.forwards[system] += by; r.forwards[system] == 0 {
@@ -142,8 +143,8 @@ func (r *Resolver) countForward(system string, by int) bool {
 	return true
 }
 
-// forward asks the upstreams in turn, by the client's protocol. So the client learns of a truncated answer, and comes again by TCP.
-// One that is slow may still answer while the next is asked.
+// forward tries the upstream servers in turn; a slow server may still answer while the next is tried. It uses the client's own protocol, so a UDP
+// client sees a truncated reply and retries over TCP.
 func (r *Resolver) forward(network string, query *dns.Msg) *dns.Msg {
 	ctx, cancel := context.WithTimeout(context.Background(), upstreamTimeout)
 	defer cancel()
@@ -165,16 +166,16 @@ func (r *Resolver) forward(network string, query *dns.Msg) *dns.Msg {
 		case <-time.After(nextUpstreamAfter):
 		}
 	}
-	return replyTo(query, dns.RcodeServerFailure)
+	return newReply(query, dns.RcodeServerFailure)
 }
 
-// askUpstream returns nil if the server fails. It changes the query.
+// askUpstream sends a query to one server, and returns nil if the server fails. It modifies query.
 func askUpstream(ctx context.Context, network, server string, query *dns.Msg) *dns.Msg {
 	query.Id = dns.Id()
 	if opt := query.IsEdns0(); opt != nil {
-		opt.SetUDPSize(min(opt.UDPSize(), maxDatagram))
+		opt.SetUDPSize(min(opt.UDPSize(), maxDatagramBytes))
 	}
-	client := dns.Client{Net: network, Timeout: upstreamTimeout, UDPSize: maxDatagram}
+	client := dns.Client{Net: network, Timeout: upstreamTimeout, UDPSize: maxDatagramBytes}
 	conn, err := client.DialContext(ctx, server)
 	if err != nil {
 		return nil

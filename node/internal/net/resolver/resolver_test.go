@@ -12,6 +12,7 @@ import (
 	"github.com/miekg/dns"
 
 	"github.com/isonomia-mesh/isonomia/internal/net/routing"
+	"github.com/isonomia-mesh/isonomia/internal/testkit"
 )
 
 var names = []routing.Name{
@@ -24,17 +25,13 @@ func serve(t *testing.T, r *Resolver, network string) string {
 	systemAt := func(local netip.Addr) string { return map[string]string{"127.0.0.2": "shop"}[local.String()] }
 	if network == "udp" {
 		conn, err := new(net.ListenConfig).ListenPacket(t.Context(), network, "127.0.0.2:0")
-		if err != nil {
-			t.Fatal(err)
-		}
+		testkit.Check(t, err)
 		t.Cleanup(func() { conn.Close() })
 		go func() { _ = r.ServePacket(conn, systemAt) }()
 		return conn.LocalAddr().String()
 	}
 	l, err := new(net.ListenConfig).Listen(t.Context(), network, "127.0.0.2:0")
-	if err != nil {
-		t.Fatal(err)
-	}
+	testkit.Check(t, err)
 	t.Cleanup(func() { l.Close() })
 	go func() { _ = r.Serve(l, systemAt) }()
 	return l.Addr().String()
@@ -82,14 +79,14 @@ func TestASilentUpstreamHoldsUpNoService(t *testing.T) {
 		t.Helper()
 		query, _ := new(dns.Msg).SetQuestion(name, dns.TypeA).Pack()
 		replies, reply, got := make(chan []byte, 1), new(dns.Msg), "waits"
-		if r.handle(system, "udp", query, func(b []byte) { replies <- b }); len(replies) > 0 && reply.Unpack(<-replies) == nil {
+		if r.handleQuery(system, "udp", query, func(b []byte) { replies <- b }); len(replies) > 0 && reply.Unpack(<-replies) == nil {
 			got = summary(reply)
 		}
 		if got != want {
 			t.Fatalf("%s in %s: got %s, want %s", name, system, got, want)
 		}
 	}
-	for range maxForwards {
+	for range maxPendingForwards {
 		ask("shop", "example.org.", "waits")
 	}
 	ask("shop", "example.org.", "SERVFAIL")
@@ -111,7 +108,7 @@ func TestASlowUpstreamStillAnswers(t *testing.T) {
 func TestUpstreamsOfResolvConf(t *testing.T) {
 	path := filepath.Join(t.TempDir(), "resolv.conf")
 	err := os.WriteFile(path, []byte("search a\nnameserver 192.0.2.1\nnameserver 2001:db8::1\n"), 0o600)
-	if got := strings.Join(upstreamsIn(path), " "); err != nil || got != "192.0.2.1:53 [2001:db8::1]:53" {
+	if got := strings.Join(readUpstreams(path), " "); err != nil || got != "192.0.2.1:53 [2001:db8::1]:53" {
 		t.Error(got, err)
 	}
 }
@@ -123,8 +120,8 @@ func FuzzQuery(f *testing.F) {
 	r := New(nil)
 	r.SetNames(names)
 	f.Fuzz(func(t *testing.T, query []byte) {
-		r.handle("shop", "udp", query, func(b []byte) {
-			if reply := new(dns.Msg); reply.Unpack(b) != nil || !reply.Response || len(b) > maxDatagram {
+		r.handleQuery("shop", "udp", query, func(b []byte) {
+			if reply := new(dns.Msg); reply.Unpack(b) != nil || !reply.Response || len(b) > maxDatagramBytes {
 				t.Errorf("answered %x", b)
 			}
 		})

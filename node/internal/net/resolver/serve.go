@@ -12,24 +12,24 @@ import (
 	"golang.org/x/net/netutil"
 )
 
-// dns.Server is of no use here: it starts a goroutine for each datagram, and does not tell where one has arrived.
+// This file does not use dns.Server, which starts a goroutine for each datagram and does not report the datagram's destination address.
 
 const (
-	maxConnections = 256 // of one listener
-	idleTimeout    = 10 * time.Second
-	acceptPause    = 100 * time.Millisecond
+	maxConnections   = 256 // concurrent TCP connections per listener
+	idleTimeout      = 10 * time.Second
+	acceptRetryPause = 100 * time.Millisecond
 )
 
-// SystemAt returns the system whose questions arrive at a local address. With "", only full names are known.
+// SystemAt returns the system whose DNS queries arrive at a local address. If it returns "", only fully qualified service names resolve.
 type SystemAt func(local netip.Addr) string
 
-// ServePacket answers on an IPv4 UDP socket until that is closed.
+// ServePacket answers queries on an IPv4 UDP socket until the socket is closed.
 func (r *Resolver) ServePacket(conn net.PacketConn, systemAt SystemAt) error {
 	socket := ipv4.NewPacketConn(conn)
 	if err := socket.SetControlMessage(ipv4.FlagDst, true); err != nil {
 		return fmt.Errorf("ask for the destinations of DNS queries: %w", err)
 	}
-	for buf := make([]byte, maxDatagram); ; {
+	for buf := make([]byte, maxDatagramBytes); ; {
 		n, arrival, client, err := socket.ReadFrom(buf)
 		if err != nil {
 			return err
@@ -38,20 +38,20 @@ func (r *Resolver) ServePacket(conn net.PacketConn, systemAt SystemAt) error {
 			continue
 		}
 		local, _ := netip.AddrFromSlice(arrival.Dst)
-		r.handle(systemAt(local.Unmap()), "udp", buf[:n], func(reply []byte) {
-			_, _ = socket.WriteTo(reply, &ipv4.ControlMessage{Src: arrival.Dst}, client) // the client asks again
+		r.handleQuery(systemAt(local.Unmap()), "udp", buf[:n], func(reply []byte) {
+			_, _ = socket.WriteTo(reply, &ipv4.ControlMessage{Src: arrival.Dst}, client) // if the reply is lost, the client retries
 		})
 	}
 }
 
-// Serve answers on a TCP listener until that is closed.
+// Serve answers queries on a TCP listener until the listener is closed.
 func (r *Resolver) Serve(l net.Listener, systemAt SystemAt) error {
 	for l = netutil.LimitListener(l, maxConnections); ; {
 		switch conn, err := l.Accept(); {
 		case errors.Is(err, net.ErrClosed):
 			return err
-		case err != nil: // out of descriptors
-			time.Sleep(acceptPause)
+		case err != nil: // probably out of file descriptors
+			time.Sleep(acceptRetryPause)
 		default:
 			local, _ := netip.ParseAddrPort(conn.LocalAddr().String())
 			go r.serveConn(&dns.Conn{Conn: conn}, systemAt(local.Addr().Unmap()))
@@ -61,13 +61,13 @@ func (r *Resolver) Serve(l net.Listener, systemAt SystemAt) error {
 
 func (r *Resolver) serveConn(conn *dns.Conn, system string) {
 	defer conn.Close()
-	buf, replies := make([]byte, maxDatagram), make(chan []byte, 1)
+	buf, replies := make([]byte, maxDatagramBytes), make(chan []byte, 1)
 	for conn.SetReadDeadline(time.Now().Add(idleTimeout)) == nil {
 		n, err := conn.Read(buf)
-		if err != nil || !r.handle(system, "tcp", buf[:n], func(reply []byte) { replies <- reply }) {
+		if err != nil || !r.handleQuery(system, "tcp", buf[:n], func(reply []byte) { replies <- reply }) {
 			return
 		}
-		_ = conn.SetWriteDeadline(time.Now().Add(idleTimeout)) // Write fails too
+		_ = conn.SetWriteDeadline(time.Now().Add(idleTimeout)) // if this fails, Write fails too
 		if _, err := conn.Write(<-replies); err != nil {
 			return
 		}

@@ -11,16 +11,16 @@ import (
 	"github.com/isonomia-mesh/isonomia/internal/net/routing"
 )
 
-// ttl is in seconds. An address stays with its name, but an alias may go to another service.
-const ttl = 30
+// ttlSeconds is short because an alias may move to another service, although a service's own name keeps its address.
+const ttlSeconds = 30
 
-// zone is the names of all systems, in the canonical form of DNS.
+// zone holds the service names of all systems, in canonical DNS form (lower case, with a final dot).
 type zone struct {
 	addresses map[scopedName]netip.Addr
 	pointers  map[string]string
 }
 
-// scopedName is a name in one system, or with "" in all.
+// scopedName is a DNS name that is visible in one system, or in all systems if system is empty.
 type scopedName struct{ system, name string }
 
 func newZone(names []routing.Name) *zone {
@@ -40,15 +40,15 @@ func newZone(names []routing.Name) *zone {
 	return z
 }
 
-// lookUp returns the records for a question. A known name may have none of the type; musl would take NXDOMAIN for all types.
-// Unknown names below .internal are not ours to deny: clouds and companies use that domain too.
+// lookUp returns the records for a question. A known name without records of the requested type is still known, because musl applies NXDOMAIN to all
+// types. Unknown names under .internal are left to the upstream servers, because clouds and companies use that domain too.
 func (z *zone) lookUp(system string, q dns.Question) (records []dns.RR, known bool) {
 	name := strings.ToLower(q.Name)
 	address, isHost := z.addresses[scopedName{system, name}]
 	if !isHost {
 		address, isHost = z.addresses[scopedName{"", name}]
 	}
-	header := dns.RR_Header{Name: q.Name, Class: dns.ClassINET, Ttl: ttl}
+	header := dns.RR_Header{Name: q.Name, Class: dns.ClassINET, Ttl: ttlSeconds}
 	var record dns.RR
 	switch {
 	case isHost:

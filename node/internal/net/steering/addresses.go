@@ -17,13 +17,13 @@ import (
 )
 
 const (
-	hookTimeout = time.Minute
-	knockEvery  = time.Second // at a holder that serves without its agent
+	hookTimeout         = time.Minute
+	holderProbeInterval = time.Second // how often to probe a node that still serves its floating address although its agent is down
 )
 
-// LeadAddresses chooses the holders of the floating addresses, and runs their hooks, until ctx ends.
+// LeadAddresses runs on the leader until ctx ends. It chooses which node holds each floating IP address, and runs the address's hook.
 func (m *Manager) LeadAddresses(ctx context.Context, _ uint64) {
-	lead(ctx, m, nil, func(s *state.State) map[string]string {
+	runWorkers(ctx, m, nil, func(s *state.State) map[string]string {
 		addresses := map[string]string{}
 		for ip, a := range s.Addresses.Refs("") {
 			if a.Floating != nil || !s.IsMember(a.Node) {
@@ -31,26 +31,26 @@ func (m *Manager) LeadAddresses(ctx context.Context, _ uint64) {
 			}
 		}
 		return addresses
-	}, func() step[string] { return (&mover{Manager: m}).step })
+	}, func() stepFunc[string] { return (&addressMover{Manager: m}).step })
 }
 
-// mover looks after one address.
-type mover struct {
+// addressMover assigns one floating IP address to a node.
+type addressMover struct {
 	*Manager
-	followed routes // as they were when the holder was last seen up
-	tries    tries  // of the hook. Each leader runs it once: the last one may have died in the middle
-	begun    bool
+	routesWhenUp routingInputs // the routing inputs when the address's node was last seen up
+	retries      retrySchedule // attempts of the hook. Each new leader runs the hook once, because the previous leader may have died while running it
+	begun        bool
 }
 
-func (v *mover) step(ctx context.Context, ip string) (wake time.Time) {
+func (v *addressMover) step(ctx context.Context, ip string) (wake time.Time) {
 	s := v.cfg.Known()
 	a, known := s.Addresses.Get(ip)
 	if !s.Nodes.At(a.Node).Down {
-		v.followed = inputsOf(s).routes
+		v.routesWhenUp = stateInputsOf(s).routingInputs
 	}
 	if isRouted := a.HasHook() && a.Routed == a.Node && a.Fault.Reason == ""; isRouted && !v.begun {
-		// The holder may be the leader that has just died. A slow call for it would hold up the move.
-		v.tries.succeeded(hookGoal(a), time.Now().Add(firstCheck))
+		// Delay the hook: the address's node may be the leader that has just died, and a slow hook call for it would delay the move.
+		v.retries.recordSuccess(hookFingerprint(a), time.Now().Add(firstCheckDelay))
 	}
 	v.begun = true
 	var err error
@@ -58,29 +58,30 @@ func (v *mover) step(ctx context.Context, ip string) (wake time.Time) {
 	case !known:
 	case a.Floating == nil && !s.IsMember(a.Node):
 		err = v.cfg.Propose(ctx, state.SetAddress{Address: a, Drop: true})
-	case next != a.Node && next != "" && v.servesAlone(ctx, s, a.Node):
-		return time.Now().Add(knockEvery)
+	case next != a.Node && next != "" && v.servesWithoutAgent(ctx, s, a.Node):
+		return time.Now().Add(holderProbeInterval)
 	case next != a.Node:
 		err = v.move(ctx, s, a, next)
 	case a.HasHook() && a.Node != "":
-		wake, err = v.route(ctx, a)
+		wake, err = v.routeToHolder(ctx, a)
 	}
 	if err != nil {
 		v.cfg.Log.Debug("a step for a floating address is repeated", "address", ip, "err", err)
-		return time.Now().Add(stepPause)
+		return time.Now().Add(stepRetryPause)
 	}
 	return wake
 }
 
-// servesAlone reports whether a holder has lost only its agent. Its proxy cannot follow State, so it must also have missed nothing.
-func (v *mover) servesAlone(ctx context.Context, s *state.State, holder string) bool {
+// servesWithoutAgent reports whether a node's agent is down while its proxy still serves. That proxy gets no updates, so the routes must be
+// unchanged.
+func (v *addressMover) servesWithoutAgent(ctx context.Context, s *state.State, holder string) bool {
 	n := s.Nodes.At(holder)
-	return n.Down && !n.Off && !n.Draining && s.IsMember(holder) && v.followed == inputsOf(s).routes && v.cfg.Answers(ctx, s, holder)
+	return n.Down && !n.Off && !n.Draining && s.IsMember(holder) && v.routesWhenUp == stateInputsOf(s).routingInputs && v.cfg.Answers(ctx, s, holder)
 }
 
-func (v *mover) move(ctx context.Context, s *state.State, a state.Address, to string) error {
+func (v *addressMover) move(ctx context.Context, s *state.State, a state.Address, to string) error {
 	if a.Node = to; to == "" {
-		a.Routed, a.Fault, v.tries = "", state.ProviderFault{}, tries{}
+		a.Routed, a.Fault, v.retries = "", state.ProviderFault{}, retrySchedule{}
 	}
 	err := v.cfg.Propose(ctx, state.SetAddress{Address: a})
 	if err == nil && to != "" {
@@ -89,43 +90,43 @@ func (v *mover) move(ctx context.Context, s *state.State, a state.Address, to st
 	return err
 }
 
-func hookGoal(a state.Address) string { return fmt.Sprint(a.Node, *a.Floating) }
+func hookFingerprint(a state.Address) string { return fmt.Sprint(a.Node, *a.Floating) }
 
-// route has the provider send the address's packets to its holder.
-func (v *mover) route(ctx context.Context, a state.Address) (wake time.Time, err error) {
-	goal := hookGoal(a)
-	if !v.tries.due(goal) {
-		return v.tries.next, nil
+// routeToHolder runs the hook that tells the hosting provider to send the address's packets to the node that holds it.
+func (v *addressMover) routeToHolder(ctx context.Context, a state.Address) (wake time.Time, err error) {
+	goal := hookFingerprint(a)
+	if !v.retries.isDue(goal) {
+		return v.retries.next, nil
 	}
 	s, err := v.cfg.Read(ctx)
-	if err != nil || s.Addresses.At(a.IP).Revision != a.Revision { // nothing changes without a quorum
+	if err != nil || s.Addresses.At(a.IP).Revision != a.Revision { // the read fails without a quorum, and then nothing may change
 		return time.Time{}, err
 	}
-	next, tried := a, v.tries
+	next, tried := a, v.retries
 	output, err := v.runHook(ctx, s, a)
 	switch {
 	case ctx.Err() != nil:
 		return time.Time{}, ctx.Err()
 	case err == nil:
 		next.Routed, next.Fault = a.Node, state.ProviderFault{}
-		tried.succeeded(goal, time.Time{})
+		tried.recordSuccess(goal, time.Time{})
 	default:
-		if next.Fault = tried.failed(goal, a.Fault, err); next.Fault != a.Fault {
+		if next.Fault = tried.recordFailure(goal, a.Fault, err); next.Fault != a.Fault {
 			v.emitf(api.EventFloatingFailed, "", "the floating address %s cannot be moved: %s. The hook wrote: %s", a.IP, err, cmp.Or(output, "nothing"))
 		}
 	}
 	if next != a {
 		if err := v.cfg.Propose(ctx, state.SetAddress{Address: next}); err != nil {
-			v.tries = tries{}
+			v.retries = retrySchedule{}
 			return time.Time{}, err
 		}
 	}
-	v.tries = tried
+	v.retries = tried
 	return tried.next, nil
 }
 
-// runHook keeps the hook's output out of its error, which every node can read in State.
-func (v *mover) runHook(ctx context.Context, s *state.State, a state.Address) (output string, err error) {
+// runHook returns the hook's output separately from the error, because the error is stored in State, where every node can read it.
+func (v *addressMover) runHook(ctx context.Context, s *state.State, a state.Address) (output string, err error) {
 	user, err := notify.CommandUser(a.Floating.User, v.cfg.AllowRoot)
 	if err == nil {
 		err = runner.Run(ctx, runner.Command{Program: a.Floating.Hook[0], Args: slices.Concat(a.Floating.Hook[1:], []string{a.IP, s.NodeName(a.Node)}), User: user, Timeout: hookTimeout})

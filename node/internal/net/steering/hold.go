@@ -13,32 +13,33 @@ import (
 	"github.com/isonomia-mesh/isonomia/model/state"
 )
 
-// tellEvery is how often the keeper hears that its claims are still the cluster's.
-const tellEvery = time.Second
+// claimRefreshInterval is how often the agent confirms this node's floating addresses to the keeper (process supervisor).
+const claimRefreshInterval = time.Second
 
-// Hold has the keeper follow this node's parts in the floating addresses, until ctx ends. It has no timer while there are none.
+// Hold keeps the keeper (process supervisor) informed of this node's roles for the floating addresses, until ctx ends. It sets no timer while there
+// are none.
 func (m *Manager) Hold(ctx context.Context) error {
 	changed, stop := m.cfg.Changes()
 	defer stop()
-	var seen inputs
+	var seen stateInputs
 	var claims []serving.Claim
 	for next := time.Now(); ctx.Err() == nil; wait.Until(ctx, next, changed) {
 		s, before := m.cfg.Known(), claims
-		if inputsOf(s) != seen {
-			seen, claims = inputsOf(s), serving.Claims(s, m.cfg.Node)
+		if stateInputsOf(s) != seen {
+			seen, claims = stateInputsOf(s), serving.Claims(s, m.cfg.Node)
 		}
 		if slices.Equal(claims, before) && (next.IsZero() || time.Now().Before(next)) {
 			continue
 		}
-		if next = time.Now().Add(tellEvery); m.tell(ctx, s, claims) && len(claims) == 0 {
+		if next = time.Now().Add(claimRefreshInterval); m.sendClaims(ctx, s, claims) && len(claims) == 0 {
 			next = time.Time{}
 		}
 	}
 	return nil
 }
 
-// tell reports whether the keeper has the claims for good.
-func (m *Manager) tell(ctx context.Context, s *state.State, claims []serving.Claim) bool {
+// sendClaims sends this node's floating address claims to the keeper process, and reports whether they need not be sent again.
+func (m *Manager) sendClaims(ctx context.Context, s *state.State, claims []serving.Claim) bool {
 	current := m.cfg.HasLeader() && !s.Nodes.At(m.cfg.Node).Down
 	statuses, err := m.cfg.SetFloating(ctx, floating.Claims{Epoch: s.Cluster.Epoch, Index: s.Index, Current: current, Addresses: claims})
 	tooOld := errors.Is(err, keeper.ErrUnknownOp)
@@ -59,10 +60,10 @@ func (m *Manager) tell(ctx context.Context, s *state.State, claims []serving.Cla
 		}
 	}
 	m.obstacles.Store(&obstacles)
-	return current && len(statuses) == len(claims) || tooOld // else it has newer ones, which this State will reach
+	return current && len(statuses) == len(claims) || tooOld // if the counts differ, the keeper has claims from a newer State than s
 }
 
-// Obstacles returns what keeps this node from having floating addresses.
+// Obstacles returns the reasons why this node cannot hold its floating addresses.
 func (m *Manager) Obstacles() []state.Obstacle {
 	if all := m.obstacles.Load(); all != nil {
 		return *all

@@ -19,74 +19,74 @@ import (
 )
 
 const (
-	// The records are read again now and then: a person may have changed them, or the token may have ended.
-	checkEvery   = 5 * time.Minute
-	checkSpacing = time.Second // more for each host, so that many stay within a provider's rate limit
-	// A former leader's last write may arrive late, so the first check comes sooner.
-	firstCheck = 30 * time.Second
+	// DNS records are re-read at this interval, because a person may have changed them, or the provider's API token may have expired.
+	recordCheckInterval = 5 * time.Minute
+	checkDelayPerHost   = time.Second // added to the interval for each host, so that many hosts stay within a provider's rate limit
+	// A former leader's last write may arrive late, so a new leader's first check comes sooner.
+	firstCheckDelay = 30 * time.Second
 
-	hostsAtOnce = 8 // of one provider
-	maxWrites   = 3 // rounds that a provider may need: add, delete, and one more for a node that fails meanwhile
+	maxConcurrentHosts = 8 // concurrent updates at one DNS provider
+	maxWriteRounds     = 3 // write rounds per attempt: add, delete, and one more for a node that fails meanwhile
 )
 
-// errCluster marks trouble of the cluster itself, which is no fault of the provider.
+// errCluster marks a failure of the cluster itself, which does not count as a failure of the DNS provider.
 var errCluster = errors.New("the cluster does not answer")
 
-// LeadRecords keeps the DNS records of the hosts that ask for it, until ctx ends.
+// LeadRecords runs on the leader until ctx ends. It updates the DNS records of the hosts whose ingress asks for managed records.
 func (m *Manager) LeadRecords(ctx context.Context, _ uint64) {
 	limits := map[string]*semaphore.Weighted{}
-	lead(ctx, m, m.cfg.Knocked, func(s *state.State) map[string]limitedHost {
-		hosts, used := map[string]limitedHost{}, map[string]*semaphore.Weighted{}
-		for host := range s.DNSRecords.Refs("") { // unless it is kept, it is to be forgotten
-			hosts[host] = limitedHost{Kept: serving.Kept{Host: host}}
+	runWorkers(ctx, m, m.cfg.Knocked, func(s *state.State) map[string]rateLimitedHost {
+		hosts, used := map[string]rateLimitedHost{}, map[string]*semaphore.Weighted{}
+		for host := range s.DNSRecords.Refs("") { // the next loop overwrites hosts that are still managed; the others are dropped from State
+			hosts[host] = rateLimitedHost{Kept: serving.Kept{Host: host}}
 		}
 		for _, k := range serving.KeptHosts(s) {
 			provider := fmt.Sprint(k.System, k.Ingress.DNS.Provider)
 			if limits[provider] == nil {
-				limits[provider] = semaphore.NewWeighted(hostsAtOnce)
+				limits[provider] = semaphore.NewWeighted(maxConcurrentHosts)
 			}
-			hosts[k.Host], used[provider] = limitedHost{k, limits[provider]}, limits[provider]
+			hosts[k.Host], used[provider] = rateLimitedHost{k, limits[provider]}, limits[provider]
 		}
 		limits = used
 		return hosts
-	}, func() step[limitedHost] { return (&recordKeeper{Manager: m}).step })
+	}, func() stepFunc[rateLimitedHost] { return (&recordUpdater{Manager: m}).step })
 }
 
-type limitedHost struct {
+type rateLimitedHost struct {
 	serving.Kept
 	limit *semaphore.Weighted
 }
 
-// recordKeeper keeps the records of one host.
-type recordKeeper struct {
+// recordUpdater keeps the DNS records of one host up to date.
+type recordUpdater struct {
 	*Manager
-	limitedHost
+	rateLimitedHost
 	tenure    serving.Tenure
-	tries     tries
-	notBefore time.Time // the provider's word
+	retries   retrySchedule
+	notBefore time.Time // the earliest retry that the DNS provider allows
 	name      *dnsprovider.Name
-	inputs    string // with which name was opened
-	checked   bool   // by this leader
+	inputs    string // the provider settings with which name was opened
+	checked   bool   // this leader has checked the records at least once
 }
 
-func (r *recordKeeper) step(ctx context.Context, host limitedHost) (wake time.Time) {
-	r.limitedHost = host
+func (r *recordUpdater) step(ctx context.Context, host rateLimitedHost) (wake time.Time) {
+	r.rateLimitedHost = host
 	s := r.cfg.Known()
 	if !r.Ingress.KeepsRecords() {
-		return r.pauseAfter(r.forget(ctx, s))
+		return r.retryTimeAfter(r.dropFromState(ctx, s))
 	}
-	inUse, _, goal, wake := r.decide(s, s.DNSRecords.At(r.Host).Live)
+	inUse, _, goal, wake := r.planChange(s, s.DNSRecords.At(r.Host).Live)
 	began, hasAddresses := time.Now(), len(r.Eligible(s)) > 0
-	if hasAddresses && r.tries.due(goal) && !began.Before(r.notBefore) {
-		if err := r.attempt(ctx, s); err != nil {
-			return r.pauseAfter(err)
+	if hasAddresses && r.retries.isDue(goal) && !began.Before(r.notBefore) {
+		if err := r.tryUpdate(ctx, s); err != nil {
+			return r.retryTimeAfter(err)
 		}
-		return time.Now() // for the wake of the new records
+		return time.Now() // run again at once, to compute the next wake time from the new records
 	}
 	if records, known := s.DNSRecords.Get(r.Host); known {
-		forgotten, err := r.record(ctx, records, inUse)
+		forgotten, err := r.commitRecords(ctx, records, inUse)
 		if wake = serving.Earlier(wake, forgotten); err != nil {
-			return r.pauseAfter(err)
+			return r.retryTimeAfter(err)
 		}
 	}
 	switch {
@@ -95,28 +95,29 @@ func (r *recordKeeper) step(ctx context.Context, host limitedHost) (wake time.Ti
 	case began.Before(r.notBefore):
 		return serving.Earlier(wake, r.notBefore)
 	}
-	return serving.Earlier(wake, r.tries.next)
+	return serving.Earlier(wake, r.retries.next)
 }
 
-func (r *recordKeeper) pauseAfter(err error) time.Time {
+func (r *recordUpdater) retryTimeAfter(err error) time.Time {
 	if err == nil {
 		return time.Time{}
 	}
 	r.cfg.Log.Debug("a step for DNS records is repeated", "host", r.Host, "err", err)
-	return time.Now().Add(stepPause)
+	return time.Now().Add(stepRetryPause)
 }
 
-// forget leaves the records at the provider: the host may still be in use.
-func (r *recordKeeper) forget(ctx context.Context, s *state.State) error {
-	r.tries = tries{}
+// dropFromState stops managing the host's records. It leaves them at the DNS provider, because the host name may still be in use.
+func (r *recordUpdater) dropFromState(ctx context.Context, s *state.State) error {
+	r.retries = retrySchedule{}
 	if records, known := s.DNSRecords.Get(r.Host); known {
 		return r.cfg.Propose(ctx, state.RecordDNS{Host: r.Host, Records: records, Drop: true})
 	}
 	return nil
 }
 
-// decide returns the cluster's values among live, and the next writes. goal changes with whatever is worth a call to the provider.
-func (r *recordKeeper) decide(s *state.State, live []string) (inUse map[string]string, change serving.Change, goal string, wake time.Time) {
+// planChange returns which of the live record values belong to the cluster, and the next writes. goal is a fingerprint that changes whenever the
+// provider should be called again.
+func (r *recordUpdater) planChange(s *state.State, live []string) (inUse map[string]string, change serving.Change, goal string, wake time.Time) {
 	wanted, wake := r.tenure.Choose(r.Reachable(s, live, r.cfg.Knocks()), live, time.Now())
 	inUse, foreign := r.Divide(s, live)
 	change = serving.NextChange(inUse, foreign, wanted)
@@ -126,8 +127,9 @@ func (r *recordKeeper) decide(s *state.State, live []string) (inUse map[string]s
 	return inUse, change, fmt.Sprint(plan.ProviderInputs(s, r.System, r.Ingress.DNS.Provider), r.Ingress.DNS.TTL, wanted, foreign), wake
 }
 
-// record stores next, with the values that are in use or that resolvers may remember. It returns when they forget the first.
-func (r *recordKeeper) record(ctx context.Context, next state.DNSRecords, inUse map[string]string) (wake time.Time, err error) {
+// commitRecords stores next in State, with the values that are in use or may still be cached by resolvers. It returns when the first cached value
+// expires.
+func (r *recordUpdater) commitRecords(ctx context.Context, next state.DNSRecords, inUse map[string]string) (wake time.Time, err error) {
 	next.Own, wake = r.tenure.Own(next.Own, inUse, r.Ingress.DNS.TTL, time.Now())
 	have, known := r.cfg.Known().DNSRecords.Get(r.Host)
 	if known && maps.Equal(have.Own, next.Own) && slices.Equal(have.Live, next.Live) && have.Fault == next.Fault {
@@ -139,20 +141,20 @@ func (r *recordKeeper) record(ctx context.Context, next state.DNSRecords, inUse 
 	return wake, nil
 }
 
-// attempt brings the records up to date, or notes why that has failed. Its error is the cluster's.
-func (r *recordKeeper) attempt(ctx context.Context, s *state.State) error {
+// tryUpdate updates the DNS records, or stores the provider's failure in State. It returns an error only if the cluster itself fails.
+func (r *recordUpdater) tryUpdate(ctx context.Context, s *state.State) error {
 	if err := r.limit.Acquire(ctx, 1); err != nil {
 		return err
 	}
 	defer r.limit.Release(1)
-	err := r.open(s)
+	err := r.openProvider(s)
 	if err == nil {
 		err = r.synchronise(ctx)
 	}
 	if err == nil || errors.Is(err, errCluster) || ctx.Err() != nil {
 		return err
 	}
-	r.name = nil // its zone may have moved
+	r.name = nil // reopen next time, because the host's DNS zone may have moved
 	failure, _ := errors.AsType[*dnsprovider.Error](err)
 	if failure != nil {
 		r.notBefore = failure.RetryAt
@@ -160,8 +162,8 @@ func (r *recordKeeper) attempt(ctx context.Context, s *state.State) error {
 	s = r.cfg.Known()
 	records := s.DNSRecords.At(r.Host)
 	before := records.Fault
-	_, _, goal, _ := r.decide(s, records.Live) // by what the attempt has listed
-	if records.Fault = r.tries.failed(goal, before, err); records.Fault == before {
+	_, _, goal, _ := r.planChange(s, records.Live) // uses the records that the failed attempt has listed
+	if records.Fault = r.retries.recordFailure(goal, before, err); records.Fault == before {
 		return nil
 	}
 	r.emitf(api.EventDNSFailed, r.System, "the DNS records of %s cannot be updated: %s", r.Host, records.Fault.Reason)
@@ -171,7 +173,7 @@ func (r *recordKeeper) attempt(ctx context.Context, s *state.State) error {
 	return r.cfg.Propose(ctx, state.RecordDNS{Host: r.Host, Records: records})
 }
 
-func (r *recordKeeper) open(s *state.State) error {
+func (r *recordUpdater) openProvider(s *state.State) error {
 	provider := r.Ingress.DNS.Provider
 	inputs := plan.ProviderInputs(s, r.System, provider)
 	if r.name != nil && inputs == r.inputs {
@@ -185,33 +187,34 @@ func (r *recordKeeper) open(s *state.State) error {
 	return err
 }
 
-// synchronise reads before and after each write. The log has each value before the provider does, so any leader knows it as the cluster's.
-func (r *recordKeeper) synchronise(ctx context.Context) error {
+// synchronise lists the DNS records before and after each write. Each value is committed to State before it is sent to the provider, so that any
+// leader recognises it as the cluster's.
+func (r *recordUpdater) synchronise(ctx context.Context) error {
 	for writes := 0; ; writes++ {
 		live, ttls, err := r.name.Addresses(ctx)
 		if err != nil {
 			return err
 		}
-		s, err := r.cfg.Read(ctx) // nothing changes without a quorum
+		s, err := r.cfg.Read(ctx) // fails without a quorum, and then nothing may change
 		if err != nil {
 			return fmt.Errorf("%w: %w", errCluster, err)
 		}
-		inUse, change, goal, _ := r.decide(s, live)
+		inUse, change, goal, _ := r.planChange(s, live)
 		records := s.DNSRecords.At(r.Host)
 		if records.Live = live; change.IsZero() {
-			if err := r.retime(ctx, inUse, live, ttls); err != nil {
+			if err := r.updateTTL(ctx, inUse, live, ttls); err != nil {
 				return err
 			}
 			records.Fault = state.ProviderFault{}
 		}
-		if _, err := r.record(ctx, records, inUse); err != nil {
+		if _, err := r.commitRecords(ctx, records, inUse); err != nil {
 			return err
 		}
 		switch {
 		case change.IsZero():
-			r.finish(s, goal, inUse, writes > 0)
+			r.recordSuccess(s, goal, inUse, writes > 0)
 			return nil
-		case writes == maxWrites:
+		case writes == maxWriteRounds:
 			return errors.New("the DNS provider accepts the changes, but does not list the changed records")
 		}
 		if err := r.write(ctx, change); err != nil {
@@ -220,7 +223,7 @@ func (r *recordKeeper) synchronise(ctx context.Context) error {
 	}
 }
 
-func (r *recordKeeper) write(ctx context.Context, change serving.Change) error {
+func (r *recordUpdater) write(ctx context.Context, change serving.Change) error {
 	if slices.ContainsFunc(change.Delete, serving.IsAlias) && len(change.Add) > 0 {
 		return r.name.ReplaceAlias(ctx, change.Delete, change.Add, r.Ingress.DNS.TTL)
 	}
@@ -236,8 +239,8 @@ func (r *recordKeeper) write(ctx context.Context, change serving.Change) error {
 	return r.name.Add(ctx, change.Add, r.Ingress.DNS.TTL)
 }
 
-// retime gives the model's TTL to records that a person has made, if all are the cluster's.
-func (r *recordKeeper) retime(ctx context.Context, own map[string]string, live []string, ttls map[string]time.Duration) error {
+// updateTTL sets the configured TTL on records that a person created, provided that all of them point to the cluster.
+func (r *recordUpdater) updateTTL(ctx context.Context, own map[string]string, live []string, ttls map[string]time.Duration) error {
 	differs := func(value string) bool { return ttls[value] != 0 && ttls[value] != r.Ingress.DNS.TTL }
 	if len(own) < len(live) || slices.ContainsFunc(live, serving.IsAlias) || !slices.ContainsFunc(live, differs) {
 		return nil
@@ -245,12 +248,12 @@ func (r *recordKeeper) retime(ctx context.Context, own map[string]string, live [
 	return r.name.Retime(ctx, live, r.Ingress.DNS.TTL)
 }
 
-func (r *recordKeeper) finish(s *state.State, goal string, own map[string]string, wrote bool) {
-	pause := checkEvery + time.Duration(s.DNSRecords.Len())*checkSpacing
+func (r *recordUpdater) recordSuccess(s *state.State, goal string, own map[string]string, wrote bool) {
+	pause := recordCheckInterval + time.Duration(s.DNSRecords.Len())*checkDelayPerHost
 	if !r.checked {
-		pause, r.checked = firstCheck, true
+		pause, r.checked = firstCheckDelay, true
 	}
-	if r.tries.succeeded(goal, time.Now().Add(pause)); !wrote {
+	if r.retries.recordSuccess(goal, time.Now().Add(pause)); !wrote {
 		return
 	}
 	var places []string

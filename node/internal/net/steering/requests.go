@@ -18,14 +18,14 @@ import (
 )
 
 const (
-	changeTries  = 5       // while the leader changes the same record
-	maxSettings  = 2 << 10 // bytes, of one address
-	maxOfOneNode = 4       // addresses
-	addressHint  = "See isonomia addresses add --help."
+	maxProposeAttempts  = 5       // attempts of a change that conflicts with the leader's change of the same record
+	maxSettingsBytes    = 2 << 10 // limits the settings of one address
+	maxAddressesPerNode = 4
+	addressHint         = "See isonomia addresses add --help."
 )
 
-// change proposes what decide makes of the newest State.
-func (m *Manager) change(ctx context.Context, decide func(*state.State) (state.Command, error)) error {
+// proposeWithRetry proposes the command that decide derives from the newest State, and retries on a conflict. A nil command does nothing.
+func (m *Manager) proposeWithRetry(ctx context.Context, decide func(*state.State) (state.Command, error)) error {
 	for try := 1; ; try++ {
 		s, err := m.cfg.Read(ctx)
 		if err != nil {
@@ -40,7 +40,7 @@ func (m *Manager) change(ctx context.Context, decide func(*state.State) (state.C
 			return err
 		}
 		err = m.cfg.Propose(ctx, c)
-		if refused, ok := errors.AsType[*state.ResultError](err); !ok || refused.Result.Code != state.ErrStale || try == changeTries {
+		if refused, ok := errors.AsType[*state.ResultError](err); !ok || refused.Result.Code != state.ErrStale || try == maxProposeAttempts {
 			return err
 		}
 	}
@@ -54,20 +54,20 @@ func parseAddress(text string) (string, error) {
 	return ip.Unmap().String(), nil
 }
 
-// AddAddress adds an address, or replaces its settings.
+// AddAddress registers a floating IP address or a node's public IP address. If the address is known, it replaces its settings.
 func (m *Manager) AddAddress(ctx context.Context, req api.AddressRequest) error {
 	ip, err := parseAddress(req.Address)
 	if err != nil {
 		return err
 	}
-	if err := checkRequest(req, m.cfg.AllowRoot); err != nil {
+	if err := validateAddressRequest(req, m.cfg.AllowRoot); err != nil {
 		return &api.Error{Code: api.CodeUsage, Message: err.Error(), Hint: addressHint}
 	}
-	return m.change(ctx, func(s *state.State) (state.Command, error) {
+	return m.proposeWithRetry(ctx, func(s *state.State) (state.Command, error) {
 		have := s.Addresses.At(ip)
 		next, err := state.Address{IP: ip, Revision: have.Revision}, error(nil)
 		if !req.Floating {
-			if next.Node, err = ownerFor(s, have, req.Node); err != nil {
+			if next.Node, err = resolveAddressOwner(s, have, req.Node); err != nil {
 				return nil, err
 			}
 		} else if next.Floating = (&state.Floating{Systems: req.Systems, Hook: req.Hook, User: req.User}); have.Floating != nil {
@@ -82,7 +82,7 @@ func (m *Manager) AddAddress(ctx context.Context, req api.AddressRequest) error 
 	})
 }
 
-func checkRequest(req api.AddressRequest, allowRoot bool) error {
+func validateAddressRequest(req api.AddressRequest, allowRoot bool) error {
 	switch {
 	case req.Floating == (req.Node != ""):
 		return errors.New("an address is either floating or assigned to one node, not both")
@@ -94,15 +94,15 @@ func checkRequest(req api.AddressRequest, allowRoot bool) error {
 		return errors.New("a hook must begin with the absolute path of a program that is installed on all managers")
 	case slices.ContainsFunc(req.Systems, func(name string) bool { return !state.ValidSystem(name) }):
 		return fmt.Errorf("the list %.70q contains an invalid system name", req.Systems)
-	case len(fmt.Sprint(req)) > maxSettings:
-		return fmt.Errorf("an address can have at most %d bytes of settings: put a longer script into a file", maxSettings)
+	case len(fmt.Sprint(req)) > maxSettingsBytes:
+		return fmt.Errorf("an address can have at most %d bytes of settings: put a longer script into a file", maxSettingsBytes)
 	}
 	_, err := notify.CommandUser(req.User, allowRoot)
 	return err
 }
 
-// ownerFor returns the id of the node that is to have an address.
-func ownerFor(s *state.State, have state.Address, name string) (string, error) {
+// resolveAddressOwner returns the id of the named node, after checking that the address may be assigned to it.
+func resolveAddressOwner(s *state.State, have state.Address, name string) (string, error) {
 	n, member := s.NodeByName(name)
 	if !member {
 		return "", &api.Error{Code: api.CodeNotFound, Message: fmt.Sprintf("there is no node %.70q", name), Hint: "See isonomia members."}
@@ -113,13 +113,13 @@ func ownerFor(s *state.State, have state.Address, name string) (string, error) {
 			others++
 		}
 	}
-	if others >= maxOfOneNode {
-		return "", &api.Error{Code: api.CodeConflict, Message: fmt.Sprintf("a node can have at most %d addresses", maxOfOneNode), Hint: "See isonomia addresses."}
+	if others >= maxAddressesPerNode {
+		return "", &api.Error{Code: api.CodeConflict, Message: fmt.Sprintf("a node can have at most %d addresses", maxAddressesPerNode), Hint: "See isonomia addresses."}
 	}
-	return n.ID, refuseIfFloatsInUse(s, have)
+	return n.ID, checkFloatingAddressUnused(s, have)
 }
 
-func refuseIfFloatsInUse(s *state.State, a state.Address) error {
+func checkFloatingAddressUnused(s *state.State, a state.Address) error {
 	for system, sys := range s.Systems.Refs("") {
 		for _, in := range sys.AllIngresses() {
 			if a.FloatsFor(system) && slices.Contains(in.Floating, a.IP) {
@@ -130,25 +130,25 @@ func refuseIfFloatsInUse(s *state.State, a state.Address) error {
 	return nil
 }
 
-// RemoveAddress refuses a floating address that is in use.
+// RemoveAddress unregisters an IP address. It refuses a floating address that an ingress uses.
 func (m *Manager) RemoveAddress(ctx context.Context, text string) error {
 	ip, err := parseAddress(text)
 	if err != nil {
 		return err
 	}
-	return m.change(ctx, func(s *state.State) (state.Command, error) {
+	return m.proposeWithRetry(ctx, func(s *state.State) (state.Command, error) {
 		have, known := s.Addresses.Get(ip)
 		if !known {
 			return nil, &api.Error{Code: api.CodeNotFound, Message: "the cluster has no address " + ip, Hint: "See isonomia addresses."}
 		}
-		return state.SetAddress{Address: have, Drop: true}, refuseIfFloatsInUse(s, have)
+		return state.SetAddress{Address: have, Drop: true}, checkFloatingAddressUnused(s, have)
 	})
 }
 
-// Adopt makes the foreign records that the leader has last seen for a host the cluster's, which then replaces them.
+// Adopt takes ownership of a host's DNS records that the cluster did not create, as the leader last listed them. The leader then replaces them.
 func (m *Manager) Adopt(ctx context.Context, system, text string, confirmed bool) (out api.Adopted, err error) {
-	out.Host, _ = config.CanonicalHost(text) // a bad one is not found
-	err = m.change(ctx, func(s *state.State) (state.Command, error) {
+	out.Host, _ = config.CanonicalHost(text) // an invalid host name is reported as "not found" below
+	err = m.proposeWithRetry(ctx, func(s *state.State) (state.Command, error) {
 		all := serving.KeptHosts(s)
 		i := slices.IndexFunc(all, func(k serving.Kept) bool { return k.Host == out.Host && k.System == system })
 		if i < 0 {

@@ -1,5 +1,5 @@
-// Package steering leads visitors to the nodes that can serve them: by DNS records, and by floating addresses. Package serving
-// decides. See DESIGN.md.
+// Package steering directs outside clients to the nodes that can serve them, by updating DNS records and moving floating IP addresses. Package
+// serving makes the decisions. See DESIGN.md.
 package steering
 
 import (
@@ -22,50 +22,50 @@ import (
 )
 
 const (
-	// A provider or hook that fails is tried again after these pauses. One failure alone is no problem.
-	firstRetry, longestRetry = time.Second, 30 * time.Second
-	failuresOfAProblem       = 2
-	// stepPause follows trouble of the cluster itself.
-	stepPause = time.Second
-	maxReason = 600 // bytes
+	// A failed call to a DNS provider or hook is retried with this back-off. A single failure is not reported as a problem.
+	minRetryDelay, maxRetryDelay = time.Second, 30 * time.Second
+	failuresBeforeReporting      = 2
+	// stepRetryPause is the pause before retrying a step that failed in the cluster itself, for example without a quorum.
+	stepRetryPause = time.Second
+	maxReasonBytes = 600 // limits the text of a provider's failure
 )
 
-// Config is what a Manager needs.
+// Config holds the settings and dependencies of a Manager.
 type Config struct {
-	Node      string // id
-	AllowRoot bool   // a hook may run as root
+	Node      string // this node's id
+	AllowRoot bool   // whether a hook may run as root
 	Log       *slog.Logger
 	Emit      func(api.Event)
 
 	Changes   func() (changed <-chan struct{}, stop func())
-	Known     func() *state.State                         // the newest committed State, also after a boot without a quorum
-	Read      func(context.Context) (*state.State, error) // fails without a quorum
-	Propose   func(context.Context, state.Command) error  // returns once Known has the change
+	Known     func() *state.State                         // returns the newest committed State, even after a boot without a quorum
+	Read      func(context.Context) (*state.State, error) // returns the up-to-date State, or fails without a quorum
+	Propose   func(context.Context, state.Command) error  // commits a command, and returns once Known shows the change
 	HasLeader func() bool
 	Secret    func(s *state.State, system, name string) ([]byte, error)
 
-	// SetFloating gives this node's claims to its keeper.
+	// SetFloating sends this node's floating address claims to its keeper (process supervisor).
 	SetFloating func(context.Context, floating.Claims) (map[netip.Addr]floating.Status, error)
-	// Answers reports whether a node's health path says at once that it serves.
+	// Answers reports whether a node's ingress responds promptly and positively to an HTTP health check.
 	Answers func(ctx context.Context, s *state.State, node string) bool
-	// Knocks has what other nodes have found at the doors, and Knocked tells of news.
+	// Knocks returns the results of probing the nodes' public ports from other nodes. Knocked signals that these results have changed.
 	Knocks    func() serving.Findings
 	Knocked   <-chan struct{}
-	Transport http.RoundTripper // to Cloudflare; nil: the default
+	Transport http.RoundTripper // for requests to Cloudflare; nil means the default transport
 }
 
-// Manager has one node's part.
+// Manager holds floating addresses on one node. While that node is the leader, it also assigns them and updates DNS records.
 type Manager struct {
 	cfg       Config
 	obstacles atomic.Pointer[[]state.Obstacle]
 }
 
-// New returns a Manager that does nothing before Hold, LeadRecords and LeadAddresses.
+// New returns a Manager, which stays idle until Hold, LeadRecords or LeadAddresses is called.
 func New(cfg Config) *Manager { return &Manager{cfg: cfg} }
 
-// inputs are the parts of State on which steering depends. Most entries of the log change none of them.
-type inputs struct {
-	routes
+// stateInputs are the parts of State that this package depends on. Most log entries change none of them.
+type stateInputs struct {
+	routingInputs
 	systems   state.Table[state.System]
 	nodes     state.Table[state.Node]
 	entrances state.Table[state.Entrance]
@@ -74,43 +74,43 @@ type inputs struct {
 	hooks     uint64
 }
 
-// routes are the parts of State that a proxy without its agent would miss.
-type routes struct {
+// routingInputs are the parts of State that determine a proxy's routes. A proxy whose agent is down misses their changes.
+type routingInputs struct {
 	generations  state.Table[state.Generation]
 	custody      state.Table[state.Custody]
 	certificates state.Table[state.Certificate]
 	secrets      state.Table[state.Secret]
 }
 
-func inputsOf(s *state.State) inputs {
-	return inputs{routes{s.Gens, s.Custody, s.Certificates, s.Secrets}, s.Systems, s.Nodes, s.Entrances, s.Addresses, s.DNSRecords, s.Cluster.Issuers.Settings.Revision}
+func stateInputsOf(s *state.State) stateInputs {
+	return stateInputs{routingInputs{s.Gens, s.Custody, s.Certificates, s.Secrets}, s.Systems, s.Nodes, s.Entrances, s.Addresses, s.DNSRecords, s.Cluster.Issuers.Settings.Revision}
 }
 
-// step does what is due for one subject, and returns when more will be; zero = when State changes.
-type step[T any] func(ctx context.Context, subject T) (wake time.Time)
+// stepFunc does the work that is due for one host or address. It returns when to run again; zero means at the next change of State.
+type stepFunc[T any] func(ctx context.Context, subject T) (wake time.Time)
 
-// worker repeats the steps of one subject, so that a provider which hangs holds up no other.
+// worker runs the steps for one host or address in its own goroutine, so that a hanging provider delays no other host or address.
 type worker[T any] struct {
 	subject atomic.Pointer[T]
 	changed chan struct{} // capacity 1
 	stop    func()
 }
 
-// lead runs a worker for each of State's subjects until ctx ends. It has no timer while there are none.
-func lead[T any](ctx context.Context, m *Manager, knocked <-chan struct{}, subjects func(*state.State) map[string]T, begin func() step[T]) {
+// runWorkers runs a worker for each host or address that subjects finds in State, until ctx ends. It sets no timer while there are none.
+func runWorkers[T any](ctx context.Context, m *Manager, knocked <-chan struct{}, subjects func(*state.State) map[string]T, begin func() stepFunc[T]) {
 	changed, stop := m.cfg.Changes()
 	defer stop()
 	var running sync.WaitGroup
 	defer running.Wait()
 	workers := map[string]*worker[T]{}
-	var seen inputs
+	var seen stateInputs
 	var seenKnocks serving.Findings
 	for ; ctx.Err() == nil; wait.Until(ctx, time.Time{}, changed, knocked) {
 		s, knocks, began := m.cfg.Known(), m.cfg.Knocks(), time.Now()
-		if s.Version < state.AddressVersion || inputsOf(s) == seen && maps.Equal(knocks, seenKnocks) {
+		if s.Version < state.AddressVersion || stateInputsOf(s) == seen && maps.Equal(knocks, seenKnocks) {
 			continue
 		}
-		seen, seenKnocks = inputsOf(s), knocks
+		seen, seenKnocks = stateInputsOf(s), knocks
 		wanted := subjects(s)
 		for key, w := range workers {
 			if _, stays := wanted[key]; !stays {
@@ -122,13 +122,13 @@ func lead[T any](ctx context.Context, m *Manager, knocked <-chan struct{}, subje
 			if workers[key] == nil {
 				workers[key] = startWorker(ctx, &running, subject, begin())
 			}
-			workers[key].tell(subject)
+			workers[key].notify(subject)
 		}
 		wait.Rest(ctx, began)
 	}
 }
 
-func startWorker[T any](ctx context.Context, running *sync.WaitGroup, subject T, next step[T]) *worker[T] {
+func startWorker[T any](ctx context.Context, running *sync.WaitGroup, subject T, next stepFunc[T]) *worker[T] {
 	w := &worker[T]{changed: make(chan struct{}, 1)}
 	w.subject.Store(&subject)
 	ctx, w.stop = context.WithCancel(ctx)
@@ -140,7 +140,7 @@ func startWorker[T any](ctx context.Context, running *sync.WaitGroup, subject T,
 	return w
 }
 
-func (w *worker[T]) tell(subject T) {
+func (w *worker[T]) notify(subject T) {
 	w.subject.Store(&subject)
 	select {
 	case w.changed <- struct{}{}:
@@ -148,28 +148,30 @@ func (w *worker[T]) tell(subject T) {
 	}
 }
 
-// tries paces the calls to a provider or hook for one goal.
-type tries struct {
+// retrySchedule decides when to call a DNS provider or hook again. goal is a fingerprint of the desired configuration.
+type retrySchedule struct {
 	goal     string
-	next     time.Time // zero: the goal is reached for good
+	next     time.Time // time of the next call; zero if the goal is reached and needs no further check
 	failures int
 	pauses   wait.Backoff
 }
 
-// due reports whether to call now. Another goal ends any pause.
-func (t *tries) due(goal string) bool {
+// isDue reports whether to call the provider or hook now. A changed goal is due at once.
+func (t *retrySchedule) isDue(goal string) bool {
 	return goal != t.goal || !t.next.IsZero() && !time.Now().Before(t.next)
 }
 
-func (t *tries) succeeded(goal string, next time.Time) { *t = tries{goal: goal, next: next} }
+func (t *retrySchedule) recordSuccess(goal string, next time.Time) {
+	*t = retrySchedule{goal: goal, next: next}
+}
 
-// failed returns the Fault that State should have.
-func (t *tries) failed(goal string, have state.ProviderFault, err error) state.ProviderFault {
-	t.pauses.First, t.pauses.Most = firstRetry, longestRetry
-	if t.goal, t.next, t.failures = goal, time.Now().Add(t.pauses.Next()), t.failures+1; t.failures < failuresOfAProblem {
+// recordFailure schedules a retry, and returns the fault to store in State. That is have, unchanged, until the call has failed repeatedly.
+func (t *retrySchedule) recordFailure(goal string, have state.ProviderFault, err error) state.ProviderFault {
+	t.pauses.First, t.pauses.Most = minRetryDelay, maxRetryDelay
+	if t.goal, t.next, t.failures = goal, time.Now().Add(t.pauses.Next()), t.failures+1; t.failures < failuresBeforeReporting {
 		return have
 	}
-	if have.Reason = health.PlainText(err.Error(), maxReason); have.Since.IsZero() {
+	if have.Reason = health.PlainText(err.Error(), maxReasonBytes); have.Since.IsZero() {
 		have.Since = time.Now().UTC()
 	}
 	return have

@@ -231,9 +231,7 @@ func TestRecordBehindNAT(t *testing.T) {
 	})
 	w.lead()
 	w.awaitProblem("where node n2 answers")
-	if err := w.AddAddress(t.Context(), api.AddressRequest{Address: public, Node: "n2"}); err != nil {
-		t.Fatal(err)
-	}
+	testkit.Check(t, w.AddAddress(t.Context(), api.AddressRequest{Address: public, Node: "n2"}))
 	w.awaitRecords("60 A " + public)
 	w.awaitProblem("")
 }
@@ -257,9 +255,7 @@ func TestHolderWithoutItsAgent(t *testing.T) {
 	w := newWorld(t, byFloating+byCloudflare)
 	w.lead()
 	w.awaitProblem("has not allowed it")
-	if err := w.AddAddress(t.Context(), api.AddressRequest{Address: floats, Floating: true}); err != nil {
-		t.Fatal(err)
-	}
+	testkit.Check(t, w.AddAddress(t.Context(), api.AddressRequest{Address: floats, Floating: true}))
 	w.awaitHolder("n1")
 	w.awaitRecords("60 A " + floats)
 
@@ -276,20 +272,14 @@ func TestHookRoutesTheAddress(t *testing.T) {
 	calls, broken := filepath.Join(dir, "calls"), filepath.Join(dir, "broken")
 	err := errors.Join(os.Chmod(dir, 0o777), // hooks run as nobody
 		w.AddAddress(t.Context(), api.AddressRequest{Address: floats, Floating: true, Hook: []string{"/bin/sh", "-c", `cd "$0"; [ ! -e broken ] && echo "$@" >>calls`, dir}}))
-	if err != nil {
-		t.Fatal(err)
-	}
+	testkit.Check(t, err)
 	end := w.lead()
 	w.awaitHolder("n1")
-	if err := os.WriteFile(broken, nil, 0o600); err != nil {
-		t.Fatal(err)
-	}
+	testkit.Check(t, os.WriteFile(broken, nil, 0o600))
 	w.dies("n1")
 	w.awaitProblem("cannot be moved to n2: the address's hook failed on n1: exit status 1")
 	end()
-	if err := os.Remove(broken); err != nil {
-		t.Fatal(err)
-	}
+	testkit.Check(t, os.Remove(broken))
 	w.lead()
 	w.awaitHolder("n2")
 	w.awaitProblem("")
@@ -297,7 +287,7 @@ func TestHookRoutesTheAddress(t *testing.T) {
 		t.Errorf("calls: %q", text)
 	}
 
-	wake := (&mover{Manager: w.Manager}).step(t.Context(), floats) // a new leader's first: the holder may be the one who has just died
+	wake := (&addressMover{Manager: w.Manager}).step(t.Context(), floats) // a new leader's first: the holder may be the one who has just died
 	if text, _ := os.ReadFile(calls); strings.Count(string(text), "\n") != 2 || wake.IsZero() {
 		t.Errorf("a new leader must call the hook, but not at once: %q, and again at %v", text, wake)
 	}
@@ -305,9 +295,7 @@ func TestHookRoutesTheAddress(t *testing.T) {
 
 func TestBadAddresses(t *testing.T) {
 	w := newWorld(t, byFloating)
-	if err := w.AddAddress(t.Context(), api.AddressRequest{Address: floats, Floating: true}); err != nil {
-		t.Fatal(err)
-	}
+	testkit.Check(t, w.AddAddress(t.Context(), api.AddressRequest{Address: floats, Floating: true}))
 	for want, req := range map[string]api.AddressRequest{
 		"not an IP address that":         {Address: "10.0.0.60/24", Floating: true},
 		"either floating":                {Address: "10.0.0.60"},

@@ -7,40 +7,40 @@ import (
 	"io"
 )
 
-// kind is the first byte of a frame. The values are part of the protocol.
-type kind byte
+// frameKind is the first byte of a frame. The values are part of the wire protocol.
+type frameKind byte
 
 const (
-	kindData   kind = 'D'
-	kindClose  kind = 'C'
-	kindReset  kind = 'R'
-	kindAck    kind = 'A'
-	kindResume kind = 'S'
+	kindData   frameKind = 'D'
+	kindClose  frameKind = 'C'
+	kindReset  frameKind = 'R'
+	kindAck    frameKind = 'A'
+	kindResume frameKind = 'S'
 )
 
 const (
-	headerSize = 13
-	maxData    = 32<<10 - headerSize
-	overhead   = 64 // of a segment in memory, so that tiny ones fill a window too
+	headerSize           = 13
+	maxDataBytes         = 32<<10 - headerSize
+	segmentOverheadBytes = 64 // bytes of memory charged for each segment, so that tiny segments also fill a window
 )
 
 var errProtocol = errors.New("the other end of a tunnel violated the protocol")
 
-// frame is a frame as it is sent: see the package comment.
+// frame is the wire encoding of one message. The package comment shows the layout.
 type frame []byte
 
-func newFrame(k kind, count uint64, size int, data []byte) frame {
+func newFrame(k frameKind, count uint64, size int, data []byte) frame {
 	f := append(make(frame, 0, headerSize+len(data)), byte(k))
 	f = binary.BigEndian.AppendUint64(f, count)
 	f = binary.BigEndian.AppendUint32(f, uint32(size))
 	return append(f, data...)
 }
 
-func (f frame) kind() kind    { return kind(f[0]) }
-func (f frame) count() uint64 { return binary.BigEndian.Uint64(f[1:]) }
-func (f frame) size() int     { return int(binary.BigEndian.Uint32(f[9:]) & (1<<31 - 1)) }
-func (f frame) data() []byte  { return f[headerSize:] }
-func (f frame) cost() int     { return len(f) + overhead }
+func (f frame) kind() frameKind { return frameKind(f[0]) }
+func (f frame) count() uint64   { return binary.BigEndian.Uint64(f[1:]) }
+func (f frame) size() int       { return int(binary.BigEndian.Uint32(f[9:]) & (1<<31 - 1)) }
+func (f frame) data() []byte    { return f[headerSize:] }
+func (f frame) memoryCost() int { return len(f) + segmentOverheadBytes }
 
 func readFrame(r io.Reader) (frame, error) {
 	head := make(frame, headerSize)
@@ -50,7 +50,7 @@ func readFrame(r io.Reader) (frame, error) {
 	switch k := head.kind(); {
 	case k == kindClose, k == kindReset, k == kindAck, k == kindResume:
 		return head, nil
-	case k != kindData || head.size() > maxData:
+	case k != kindData || head.size() > maxDataBytes:
 		return nil, fmt.Errorf("%w: frame %q of %d bytes", errProtocol, k, head.size())
 	}
 	f := make(frame, headerSize+head.size())

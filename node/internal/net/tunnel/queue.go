@@ -3,49 +3,49 @@ package tunnel
 import "sync/atomic"
 
 const (
-	minWindow   = 32 << 10 // every tunnel may use that much, whatever the others hold
-	firstWindow = 128 << 10
-	maxWindow   = 8 << 20
-	ackEvery    = minWindow / 2
-	maxQueue    = maxWindow + 4*maxData // more than any sender that keeps to its window can send
+	minWindowBytes     = 32 << 10 // bytes that every tunnel may buffer, however much the other tunnels use
+	initialWindowBytes = 128 << 10
+	maxWindowBytes     = 8 << 20
+	ackThresholdBytes  = minWindowBytes / 2
+	maxQueueBytes      = maxWindowBytes + 4*maxDataBytes // more than a sender that respects its window can have in flight
 
-	sharedBytes = 64 << 20
-	share       = 8 // a tunnel may use this fraction of the free part, so that stalled ones leave some to others
+	totalBudgetBytes  = 64 << 20
+	freeBudgetDivisor = 8 // a tunnel may use 1/8 of the free budget, so that stalled tunnels leave some memory to the others
 )
 
-// Budget is the memory that the tunnels of a node share. The zero value is ready.
+// Budget limits the buffer memory that all tunnels of a node share. The zero value is ready to use.
 type Budget struct{ used atomic.Int64 }
 
-// window returns how many bytes one direction of a tunnel may hold now.
+// window returns how many bytes one direction of a tunnel may buffer now.
 func (b *Budget) window() int {
-	return int(min(max((sharedBytes-b.used.Load())/share, minWindow), maxWindow))
+	return int(min(max((totalBudgetBytes-b.used.Load())/freeBudgetDivisor, minWindowBytes), maxWindowBytes))
 }
 
-// queue holds the segments of one direction that are not delivered yet.
-type queue struct {
+// segmentQueue buffers the segments of one direction until they are delivered.
+type segmentQueue struct {
 	budget   *Budget
 	segments []frame
-	first    uint64 // the number of segments[0], which is how many were delivered
+	first    uint64 // sequence number of segments[0], which equals the number of delivered segments
 	bytes    int
 }
 
-// next returns the number of the next segment to be pushed.
-func (q *queue) next() uint64 { return q.first + uint64(len(q.segments)) }
+// next returns the sequence number that the next pushed segment will get.
+func (q *segmentQueue) next() uint64 { return q.first + uint64(len(q.segments)) }
 
-func (q *queue) push(f frame) {
+func (q *segmentQueue) push(f frame) {
 	q.segments = append(q.segments, f)
-	q.charge(f.cost())
+	q.addToBudgetUsage(f.memoryCost())
 }
 
-// dropBefore forgets the segments with a lower number than n, which is at most next.
-func (q *queue) dropBefore(n uint64) {
+// dropBefore removes the segments whose sequence number is below n. n must be at most q.next().
+func (q *segmentQueue) dropBefore(n uint64) {
 	for ; q.first < n; q.first++ {
-		q.charge(-q.segments[0].cost())
+		q.addToBudgetUsage(-q.segments[0].memoryCost())
 		q.segments[0], q.segments = nil, q.segments[1:]
 	}
 }
 
-func (q *queue) charge(bytes int) {
+func (q *segmentQueue) addToBudgetUsage(bytes int) {
 	q.bytes += bytes
 	q.budget.used.Add(int64(bytes))
 }

@@ -10,25 +10,25 @@ import (
 	"github.com/isonomia-mesh/isonomia/internal/net/splice"
 )
 
-// carrier is a stream while a tunnel uses it. The tunnel's lock guards its fields.
-type carrier struct {
+// attachedStream is the stream that currently transports a tunnel, with its send position. Tunnel.mu guards its fields.
+type attachedStream struct {
 	stream  io.ReadWriteCloser
-	first   bool   // nothing was sent on an earlier stream, so next is 0
-	resumed bool   // the other end has said what it has received
-	next    uint64 // the number of the next segment to send
+	first   bool   // this is the tunnel's first stream, so sending can start at segment 0 without waiting for a resume frame
+	resumed bool   // the other end has sent its resume frame, which says how many segments it has received
+	next    uint64 // sequence number of the next segment to send
 	acking  bool   // an acknowledgement is being written
 }
 
-// Carry uses stream until it breaks, another one replaces it, or the tunnel ends. It closes the stream.
+// Carry transports the tunnel over stream until the stream breaks or is replaced, or the tunnel ends. It closes the stream.
 func (t *Tunnel) Carry(stream io.ReadWriteCloser) {
-	c := &carrier{stream: stream}
+	c := &attachedStream{stream: stream}
 	var hello frame
 	t.update(func() {
 		t.detach()
 		t.carrier, hello = c, newFrame(kindResume, t.in.next(), 0, nil)
 		c.first, t.begun = !t.begun, true
 		if t.in.first > 0 {
-			t.unacked += ackEvery // the last acknowledgement may be lost
+			t.unacked += ackThresholdBytes // forces an acknowledgement, because the last one may have been lost with the old stream
 		}
 		if t.ended {
 			t.detach()
@@ -36,8 +36,8 @@ func (t *Tunnel) Carry(stream io.ReadWriteCloser) {
 	})
 	var sender sync.WaitGroup
 	defer sender.Wait()
-	sender.Go(func() { t.send(c, hello) })
-	err := t.receive(c)
+	sender.Go(func() { t.sendLoop(c, hello) })
+	err := t.receiveLoop(c)
 	t.update(func() {
 		if errors.Is(err, errProtocol) {
 			t.end()
@@ -54,7 +54,7 @@ func (t *Tunnel) Carried() bool {
 	return t.carrier != nil
 }
 
-// detach closes the current stream. It is called with mu held.
+// detach closes the current stream. The caller must hold t.mu.
 func (t *Tunnel) detach() {
 	if t.carrier != nil {
 		_ = t.carrier.stream.Close()
@@ -62,14 +62,15 @@ func (t *Tunnel) detach() {
 	}
 }
 
-// send writes f and all further frames. After an error it leaves the stream to receive, which may have frames to read.
-func (t *Tunnel) send(c *carrier, f frame) {
+// sendLoop writes f and all later frames to the stream. After a write error it leaves the stream open, because receiveLoop may still have frames to
+// read.
+func (t *Tunnel) sendLoop(c *attachedStream, f frame) {
 	due := func() bool {
 		switch {
 		case t.carrier != c:
 			f = nil
-		case t.unacked >= ackEvery:
-			f = newFrame(kindAck, t.in.first, min(t.offered, t.in.budget.window()), nil)
+		case t.unacked >= ackThresholdBytes:
+			f = newFrame(kindAck, t.in.first, min(t.receiveWindow, t.in.budget.window()), nil)
 			t.unacked, c.acking = 0, true
 		case (c.first || c.resumed) && c.next < t.out.next():
 			f = t.out.segments[c.next-t.out.first]
@@ -90,19 +91,19 @@ func (t *Tunnel) send(c *carrier, f frame) {
 	}
 }
 
-// receive reads frames until the stream fails. It never waits for the socket.
-func (t *Tunnel) receive(c *carrier) (err error) {
+// receiveLoop reads frames until the stream fails. It only queues them, so it never blocks on the TCP socket.
+func (t *Tunnel) receiveLoop(c *attachedStream) (err error) {
 	for err == nil {
 		var f frame
 		if f, err = readFrame(c.stream); err == nil {
-			t.update(func() { err = t.take(c, f) })
+			t.update(func() { err = t.handleFrame(c, f) })
 		}
 	}
 	return err
 }
 
-// take is called with mu held.
-func (t *Tunnel) take(c *carrier, f frame) error {
+// handleFrame processes a received frame. The caller must hold t.mu.
+func (t *Tunnel) handleFrame(c *attachedStream, f frame) error {
 	switch k := f.kind(); {
 	case t.carrier != c:
 		return io.ErrClosedPipe
@@ -110,14 +111,14 @@ func (t *Tunnel) take(c *carrier, f frame) error {
 		c.resumed, c.next = true, max(c.next, f.count())
 	case k == kindAck && f.count() <= c.next:
 		t.out.dropBefore(f.count())
-		t.allowed = max(f.size(), minWindow)
-	case k == kindResume && f.count() < t.out.first: // a stream that was given up has arrived after its successor
+		t.sendWindow = max(f.size(), minWindowBytes)
+	case k == kindResume && f.count() < t.out.first: // this stream was abandoned by the other end, and has arrived after its replacement
 		return io.ErrClosedPipe
-	case k == kindResume, k == kindAck, t.in.bytes > maxQueue:
+	case k == kindResume, k == kindAck, t.in.bytes > maxQueueBytes:
 		return fmt.Errorf("%w: frame %q with count %d, after %d undelivered bytes", errProtocol, k, f.count(), t.in.bytes)
 	default:
 		t.in.push(f)
-		if k == kindReset { // a stalled socket must not hold it up
+		if k == kindReset { // a stalled write to the socket must not delay the reset
 			_ = t.socket.SetWriteDeadline(time.Now().Add(splice.FlushTimeout))
 		}
 	}

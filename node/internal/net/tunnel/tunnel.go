@@ -1,8 +1,8 @@
 // Package tunnel carries a TCP connection between two nodes, over streams that may break and be replaced.
 //
-// Each end turns what its socket yields into numbered segments, and keeps them until the other end has written them to
-// its own socket. So a new stream continues where the last one broke. An end always reads its stream, so a socket that
-// is stalled takes nothing from the window that the streams of a QUIC connection share.
+// Each end splits the bytes from its socket into numbered segments, and keeps them until the other end has written them to its own socket. So a new
+// stream can continue where the last one broke. Each end always reads its stream, so a stalled socket does not use up the flow-control window that
+// the streams of a QUIC connection share.
 //
 //	0      1              9            13
 //	+------+--------------+------------+------
@@ -29,44 +29,44 @@ import (
 	"github.com/isonomia-mesh/isonomia/internal/wait"
 )
 
-// Tunnel is one end of a connection. Run serves its socket, and Carry its current stream.
+// Tunnel is one end of a tunnelled TCP connection. Run serves the local socket, and Carry serves the current stream to the other node.
 type Tunnel struct {
 	socket *splice.End
 	done   chan struct{} // closed when nothing is left to send or to receive
 
-	mu      sync.Mutex // guards what follows
-	changed sync.Cond
-	carrier *carrier // nil between streams
-	out, in queue
-	allowed int // the window that the other end gave
-	offered int // the window for the other end; it grows with what the socket takes
-	unacked int // bytes delivered since the last acknowledgement
+	mu            sync.Mutex // guards the fields below
+	changed       sync.Cond
+	carrier       *attachedStream // nil while the tunnel has no stream
+	out, in       segmentQueue
+	sendWindow    int // bytes that the other end allows to be unacknowledged
+	receiveWindow int // the window offered to the other end; it grows with the bytes written to the socket
+	unacked       int // bytes delivered since the last acknowledgement
 
-	closedOut, closedIn bool // a close was queued; was delivered
-	resetOut, resetIn   bool // the same for a reset
-	begun, ended        bool // it has had a stream; done is closed
+	closedOut, closedIn bool // a close was queued for the other end; a close from the other end was delivered
+	resetOut, resetIn   bool // a reset was queued for the other end; a reset from the other end was delivered
+	begun, ended        bool // the tunnel has had a stream; done is closed
 }
 
-// New returns the Tunnel of a socket. The caller must call Run.
+// New returns a Tunnel for a local socket. The caller must call Run.
 func New(socket net.Conn, b *Budget) *Tunnel {
-	t := &Tunnel{socket: splice.NewEnd(socket), done: make(chan struct{}), out: queue{budget: b}, in: queue{budget: b}, allowed: firstWindow, offered: firstWindow}
+	t := &Tunnel{socket: splice.NewEnd(socket), done: make(chan struct{}), out: segmentQueue{budget: b}, in: segmentQueue{budget: b}, sendWindow: initialWindowBytes, receiveWindow: initialWindowBytes}
 	t.changed.L = &t.mu
-	t.socket.LimitUnsent(firstWindow)
+	t.socket.LimitUnsent(initialWindowBytes)
 	return t
 }
 
-// Done is closed when the tunnel needs no stream any more.
+// Done returns a channel that is closed when the tunnel has ended and needs no further stream.
 func (t *Tunnel) Done() <-chan struct{} { return t.done }
 
-// Abort gives the tunnel up. An unfinished connection is reset.
+// Abort ends the tunnel at once. If the TCP connection is unfinished, it is reset.
 func (t *Tunnel) Abort() { t.update(t.end) }
 
-// Run forwards until the connection is over, and closes the socket. The end of ctx resets both sides.
+// Run forwards data until the connection ends, and closes the socket. When ctx ends, both sides of the connection are reset.
 func (t *Tunnel) Run(ctx context.Context) {
 	var work sync.WaitGroup
 	drained := make(chan struct{})
-	work.Go(func() { t.collect(); close(drained) })
-	work.Go(func() { t.deliver(ctx, drained) })
+	work.Go(func() { t.readSocket(); close(drained) })
+	work.Go(func() { t.writeSocket(ctx, drained) })
 	wait.Until(ctx, time.Time{}, t.done)
 	if ctx.Err() != nil {
 		t.enqueue(kindReset, nil)
@@ -81,7 +81,7 @@ func (t *Tunnel) Run(ctx context.Context) {
 	})
 }
 
-// update changes the tunnel under its lock, and draws the consequences.
+// update calls change with t.mu held. It then closes the socket or ends the tunnel if the connection is finished, and wakes all waiters.
 func (t *Tunnel) update(change func()) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
@@ -91,14 +91,14 @@ func (t *Tunnel) update(change func()) {
 		_ = t.socket.Close()
 	}
 	told := t.unacked == 0 && (t.carrier == nil || !t.carrier.acking)
-	cutOff := t.begun && t.carrier == nil // a reset does not wait for a stream: the other end finds the tunnel gone
+	cutOff := t.begun && t.carrier == nil // without a stream, a reset ends the tunnel at once; the other end notices when it tries to resume
 	if sent := len(t.out.segments) == 0; t.resetOut && (sent || cutOff) || told && (t.resetIn || closed && sent) {
 		t.end()
 	}
 	t.changed.Broadcast()
 }
 
-// end is called with mu held.
+// end marks the tunnel as finished and closes its stream. The caller must hold t.mu.
 func (t *Tunnel) end() {
 	if !t.ended {
 		t.ended = true
@@ -107,7 +107,7 @@ func (t *Tunnel) end() {
 	}
 }
 
-// await waits until ready, which is called with mu held, reports true. It returns false if the tunnel ends first.
+// await blocks until ready returns true; ready is called with t.mu held. await returns false if the tunnel ends first.
 func (t *Tunnel) await(ready func() bool) bool {
 	t.mu.Lock()
 	defer t.mu.Unlock()
@@ -117,7 +117,7 @@ func (t *Tunnel) await(ready func() bool) bool {
 	return !t.ended
 }
 
-func (t *Tunnel) enqueue(k kind, data []byte) {
+func (t *Tunnel) enqueue(k frameKind, data []byte) {
 	f := newFrame(k, 0, len(data), data)
 	t.update(func() {
 		if !t.resetOut {
@@ -127,10 +127,10 @@ func (t *Tunnel) enqueue(k kind, data []byte) {
 	})
 }
 
-// collect reads the socket to its end, as fast as the windows allow.
-func (t *Tunnel) collect() {
-	buf := make([]byte, maxData)
-	for t.await(func() bool { return t.out.bytes < min(t.allowed, t.out.budget.window()) }) {
+// readSocket queues the socket's data as outgoing segments until EOF or an error, as fast as the flow-control windows allow.
+func (t *Tunnel) readSocket() {
+	buf := make([]byte, maxDataBytes)
+	for t.await(func() bool { return t.out.bytes < min(t.sendWindow, t.out.budget.window()) }) {
 		n, err := t.socket.Read(buf)
 		if n > 0 {
 			t.enqueue(kindData, buf[:n])
@@ -146,8 +146,8 @@ func (t *Tunnel) collect() {
 	}
 }
 
-// deliver writes the other end's segments to the socket. drained is closed when collect has ended.
-func (t *Tunnel) deliver(ctx context.Context, drained <-chan struct{}) {
+// writeSocket writes the received segments to the socket. drained is closed when readSocket has returned.
+func (t *Tunnel) writeSocket(ctx context.Context, drained <-chan struct{}) {
 	var f frame
 	arrived := func() bool {
 		if f = nil; len(t.in.segments) > 0 {
@@ -165,15 +165,15 @@ func (t *Tunnel) deliver(ctx context.Context, drained <-chan struct{}) {
 		default:
 			if _, err := t.socket.Write(f.data()); err != nil {
 				broken = true
-				wait.For(ctx, splice.FlushTimeout, drained) // its last words may be unread, such as the refusal of an upload
+				wait.For(ctx, splice.FlushTimeout, drained) // first read the peer's last data, such as an HTTP response that refuses an upload
 				t.enqueue(kindReset, nil)
 			}
 		}
 		t.update(func() {
 			t.in.dropBefore(t.in.first + 1)
-			t.offered = min(t.offered+f.cost(), maxWindow)
-			if t.unacked += f.cost(); f.kind() != kindData {
-				t.unacked += ackEvery // the other end waits for this one
+			t.receiveWindow = min(t.receiveWindow+f.memoryCost(), maxWindowBytes)
+			if t.unacked += f.memoryCost(); f.kind() != kindData {
+				t.unacked += ackThresholdBytes // forces an acknowledgement, because the other end waits for that of a close or reset
 			}
 			t.closedIn = t.closedIn || f.kind() == kindClose && !broken
 			t.resetIn = t.resetIn || f.kind() == kindReset

@@ -17,31 +17,31 @@ import (
 )
 
 const (
-	lookUpEvery   = time.Minute
-	lookUpSoon    = 10 * time.Second       // while visitors are lost: somebody may be changing the records
-	lookUpSpacing = 100 * time.Millisecond // more for each host, so that many do not flood the resolver
-	lookUpsAtOnce = 8
-	// wildcardLabel stands for the star in a look-up.
+	lookupInterval       = time.Minute
+	fastLookupInterval   = 10 * time.Second       // used while clients reach nodes that cannot serve them, because somebody may be fixing the DNS records
+	lookupDelayPerHost   = 100 * time.Millisecond // added to the interval for each host, so that many hosts do not flood the resolver
+	maxConcurrentLookups = 8
+	// wildcardLabel replaces the "*" of a wildcard host in a DNS lookup.
 	wildcardLabel = "isonomia-any"
 )
 
-// Lead records where the names of the hosts lead, until ctx ends. It has no timer while there are none.
+// Lead records in State to which nodes the published host names resolve, until ctx ends. It sets no timer while there are no hosts.
 func (w *Watch) Lead(ctx context.Context, _ uint64) {
 	changed, stop := w.cfg.Changes()
 	defer stop()
 	looked := map[string]time.Time{}
-	var seen inputs
+	var seen stateInputs
 	var wake time.Time
 	for ; ctx.Err() == nil; wait.Until(ctx, wake, changed) {
 		s, began := w.cfg.State(), time.Now()
-		if s.Version < state.EntranceVersion || inputsOf(s) == seen && (wake.IsZero() || began.Before(wake)) {
+		if s.Version < state.EntranceVersion || stateInputsOf(s) == seen && (wake.IsZero() || began.Before(wake)) {
 			continue
 		}
-		seen = inputsOf(s)
-		intervals := intervalsOf(s)
+		seen = stateInputsOf(s)
+		intervals := lookupIntervals(s)
 		maps.DeleteFunc(looked, func(host string, _ time.Time) bool { return intervals[host] == 0 })
 		due := slices.DeleteFunc(state.SortedKeys(intervals), func(host string) bool { return began.Sub(looked[host]) < intervals[host] })
-		w.record(ctx, s, due)
+		w.resolveAndRecord(ctx, s, due)
 		for _, host := range due {
 			looked[host] = time.Now()
 		}
@@ -55,8 +55,8 @@ func (w *Watch) Lead(ctx context.Context, _ uint64) {
 	}
 }
 
-// inputs are the parts of State that say when a host is due.
-type inputs struct {
+// stateInputs are the parts of State that determine when a host name is looked up next.
+type stateInputs struct {
 	systems   state.Table[state.System]
 	nodes     state.Table[state.Node]
 	entrances state.Table[state.Entrance]
@@ -64,39 +64,39 @@ type inputs struct {
 	addresses state.Table[state.Address]
 }
 
-func inputsOf(s *state.State) inputs {
-	return inputs{s.Systems, s.Nodes, s.Entrances, s.Arrivals, s.Addresses}
+func stateInputsOf(s *state.State) stateInputs {
+	return stateInputs{s.Systems, s.Nodes, s.Entrances, s.Arrivals, s.Addresses}
 }
 
-// intervalsOf says how often each host is looked up. It includes the recorded hosts that are published no more.
-func intervalsOf(s *state.State) map[string]time.Duration {
+// lookupIntervals returns how often to look up each host name. It includes hosts that State still records but no ingress publishes.
+func lookupIntervals(s *state.State) map[string]time.Duration {
 	intervals := map[string]time.Duration{}
 	for name, sys := range s.Systems.Refs("") {
 		for _, in := range sys.AllIngresses() {
 			for _, host := range in.Hosts {
 				awaitsBeacon := in.KeepsRecords() && s.Arrivals.At(host).Elsewhere && len(s.DNSRecords.At(host).Own) == 0
-				if intervals[host] = lookUpEvery; awaitsBeacon || len(serving.LossOf(s, name, in, host).Nodes) > 0 {
-					intervals[host] = lookUpSoon
+				if intervals[host] = lookupInterval; awaitsBeacon || len(serving.LossOf(s, name, in, host).Nodes) > 0 {
+					intervals[host] = fastLookupInterval
 				}
 			}
 		}
 	}
 	for host := range s.Arrivals.Refs("") {
 		if intervals[host] == 0 {
-			intervals[host] = lookUpSoon
+			intervals[host] = fastLookupInterval
 		}
 	}
 	for host := range intervals {
-		intervals[host] += time.Duration(len(intervals)) * lookUpSpacing
+		intervals[host] += time.Duration(len(intervals)) * lookupDelayPerHost
 	}
 	return intervals
 }
 
-// record looks hosts up, and proposes what has changed. A resolver that fails changes nothing.
-func (w *Watch) record(ctx context.Context, s *state.State, hosts []string) {
+// resolveAndRecord looks up host names, and stores in State which nodes they resolve to. A failed lookup changes nothing.
+func (w *Watch) resolveAndRecord(ctx context.Context, s *state.State, hosts []string) {
 	local := sync.OnceValue(func() map[string][]netip.Addr { return w.cfg.Addresses(ctx, s) })
 	var lookUps errgroup.Group
-	lookUps.SetLimit(lookUpsAtOnce)
+	lookUps.SetLimit(maxConcurrentLookups)
 	for _, host := range hosts {
 		lookUps.Go(func() error {
 			addresses, err := w.lookUp(ctx, s, host)
@@ -104,8 +104,8 @@ func (w *Watch) record(ctx context.Context, s *state.State, hosts []string) {
 				return err
 			}
 			var machines map[string][]netip.Addr
-			if slices.ContainsFunc(addresses, func(a netip.Addr) bool { return !announced(s, a) }) {
-				machines = withTranslated(ctx, s, host, addresses, local())
+			if slices.ContainsFunc(addresses, func(a netip.Addr) bool { return !isNodeAddress(s, a) }) {
+				machines = addNATAddresses(ctx, s, host, addresses, local())
 			}
 			have, found := s.Arrivals.At(host), serving.Attribute(s, host, addresses, machines)
 			if have.Elsewhere == found.Elsewhere && maps.Equal(have.Nodes, found.Nodes) {
@@ -120,7 +120,7 @@ func (w *Watch) record(ctx context.Context, s *state.State, hosts []string) {
 }
 
 func (w *Watch) lookUp(ctx context.Context, s *state.State, host string) ([]netip.Addr, error) {
-	if s.HostOwner(host) == "" || strings.HasSuffix("."+host, ".localhost") { // each visitor's own machine
+	if s.HostOwner(host) == "" || strings.HasSuffix("."+host, ".localhost") { // a localhost name resolves to each client's own machine
 		return nil, nil
 	}
 	if address, err := netip.ParseAddr(host); err == nil {
@@ -129,7 +129,7 @@ func (w *Watch) lookUp(ctx context.Context, s *state.State, host string) ([]neti
 	return w.cfg.LookUp(ctx, s, strings.Replace(host, "*", wildcardLabel, 1))
 }
 
-func announced(s *state.State, address netip.Addr) bool {
+func isNodeAddress(s *state.State, address netip.Addr) bool {
 	text := address.String()
 	for _, n := range s.Nodes.Refs("") {
 		if n.Host == text && !n.Left && !n.Removed {

@@ -16,27 +16,28 @@ import (
 )
 
 const (
-	knockTimeout  = 3 * time.Second
-	knockPatience = 300 * time.Millisecond // a status must not wait for a dead machine; a later answer counts the next time
-	knockFor      = 2 * time.Second        // how long a result counts
+	probeTimeout      = 3 * time.Second
+	quickProbeTimeout = 300 * time.Millisecond // how long a caller waits for a probe, so that a dead machine does not delay the status; a later result is cached
+	probeCacheTTL     = 2 * time.Second        // how long the result of a health probe is reused
 )
 
-// knock is what is known of the proxy of a node without an agent.
-type knock struct {
+// healthProbe is the cached health of the proxy on a node whose agent is down.
+type healthProbe struct {
 	serves bool
 	at     time.Time
-	done   chan struct{} // of the try that is under way; nil if none is
+	done   chan struct{} // closed when the running probe ends; nil if none is running
 }
 
-// ServesAlone reports whether the proxy of a node whose agent is gone still serves visitors, by its health path.
+// ServesAlone reports whether the proxy of a node whose agent is down still serves clients. It probes the ingress's health path, and caches the
+// result.
 func (w *Watch) ServesAlone(ctx context.Context, s *state.State, node string) bool {
 	w.mu.Lock()
-	k := cmp.Or(w.knocks[node], &knock{})
-	if w.knocks[node] = k; k.done == nil && time.Since(k.at) > knockFor {
+	k := cmp.Or(w.healthProbes[node], &healthProbe{})
+	if w.healthProbes[node] = k; k.done == nil && time.Since(k.at) > probeCacheTTL {
 		k.done, k.at = make(chan struct{}), time.Now()
-		go w.knock(context.WithoutCancel(ctx), k, doorOf(s, node))
+		go w.runHealthProbe(context.WithoutCancel(ctx), k, ingressHTTPAddress(s, node))
 	}
-	done, patient := k.done, k.at.Add(knockPatience)
+	done, patient := k.done, k.at.Add(quickProbeTimeout)
 	w.mu.Unlock()
 	if done != nil {
 		wait.Until(ctx, patient, done)
@@ -46,32 +47,32 @@ func (w *Watch) ServesAlone(ctx context.Context, s *state.State, node string) bo
 	return k.serves
 }
 
-// AnswersNow reports whether a node's health path says that it serves, without keeping visitors waiting for a dead machine.
+// AnswersNow reports whether a node's ingress passes its health check. The timeout is short, so that a dead machine does not delay a failover.
 func AnswersNow(ctx context.Context, s *state.State, node string) bool {
-	ctx, cancel := context.WithTimeout(ctx, knockPatience)
+	ctx, cancel := context.WithTimeout(ctx, quickProbeTimeout)
 	defer cancel()
-	return askHealthPath(ctx, doorOf(s, node)) == routing.EntranceOpen
+	return getHealthStatus(ctx, ingressHTTPAddress(s, node)) == routing.EntranceOpen
 }
 
-func doorOf(s *state.State, node string) string {
+func ingressHTTPAddress(s *state.State, node string) string {
 	return net.JoinHostPort(s.Nodes.At(node).Host, strconv.Itoa(cmp.Or(s.Entrances.At(node).HTTPPort, state.HTTPPort)))
 }
 
-func (w *Watch) knock(ctx context.Context, k *knock, address string) {
-	verdict := askHealthPath(ctx, address)
+func (w *Watch) runHealthProbe(ctx context.Context, k *healthProbe, address string) {
+	verdict := getHealthStatus(ctx, address)
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	close(k.done)
 	k.serves, k.at, k.done = verdict == routing.EntranceOpen || verdict == routing.EntranceDrained, time.Now(), nil
 }
 
-// askHealthPath returns "" if there is no answer.
-func askHealthPath(ctx context.Context, address string) routing.Entrance {
-	return routing.Entrance(ask(ctx, address, routing.HealthPath))
+// getHealthStatus requests the health path of the ingress at address. It returns "" if there is no response.
+func getHealthStatus(ctx context.Context, address string) routing.Entrance {
+	return routing.Entrance(httpGetBody(ctx, address, routing.HealthPath))
 }
 
-func ask(ctx context.Context, address, path string) string {
-	ctx, cancel := context.WithTimeout(ctx, knockTimeout)
+func httpGetBody(ctx context.Context, address, path string) string {
+	ctx, cancel := context.WithTimeout(ctx, probeTimeout)
 	defer cancel()
 	request, err := http.NewRequestWithContext(ctx, http.MethodGet, "http://"+address+path, nil)
 	if err != nil {

@@ -5,10 +5,11 @@ import (
 	"net/netip"
 )
 
-// maxMachineAddresses bounds an answer: a machine with many containers has many.
+// maxMachineAddresses limits the result of MachineAddresses, because a machine with many containers has many IP addresses.
 const maxMachineAddresses = 64
 
-// MachineAddresses returns the addresses at which visitors could reach this machine. The mesh often uses another than DNS.
+// MachineAddresses returns the IP addresses at which outside clients could reach this machine. DNS often points to another address than the one that
+// the cluster uses.
 func MachineAddresses() (found []netip.Addr, err error) {
 	all, err := net.InterfaceAddrs()
 	for _, a := range all {

@@ -10,11 +10,12 @@ import (
 )
 
 const (
-	lookEvery = 5 * time.Second
-	firstLook = time.Second // the ports of a first ingress are bound by then
+	selfCheckInterval   = 5 * time.Second
+	firstSelfCheckDelay = time.Second // long enough for the proxy to bind the ports of a new ingress
 )
 
-// Report keeps this node's Entrance true until ctx ends. It has no timer while the node serves no ingress.
+// Report keeps this node's state.Entrance (its HTTP port, and why it cannot serve clients) up to date until ctx ends. It sets no timer while the node
+// serves no ingress.
 func (w *Watch) Report(ctx context.Context) error {
 	changed, stop := w.cfg.Changes()
 	defer stop()
@@ -24,12 +25,12 @@ func (w *Watch) Report(ctx context.Context) error {
 		case s.Version >= state.EntranceVersion && Serves(s, w.cfg.Node):
 			if damper == nil {
 				damper = serving.Resume(s.Entrances.At(w.cfg.Node))
-				wait.For(ctx, firstLook)
+				wait.For(ctx, firstSelfCheckDelay)
 			}
-			w.look(ctx, damper)
-			wait.For(ctx, lookEvery)
-		case s.Entrances.Has(w.cfg.Node) && s.IsMember(w.cfg.Node) && !w.report(ctx, state.Entrance{}):
-			wait.For(ctx, lookEvery)
+			w.checkAndReportObstacles(ctx, damper)
+			wait.For(ctx, selfCheckInterval)
+		case s.Entrances.Has(w.cfg.Node) && s.IsMember(w.cfg.Node) && !w.proposeEntrance(ctx, state.Entrance{}):
+			wait.For(ctx, selfCheckInterval)
 		default:
 			damper = nil
 			wait.Rest(ctx, began)
@@ -39,19 +40,19 @@ func (w *Watch) Report(ctx context.Context) error {
 	return nil
 }
 
-func (w *Watch) look(ctx context.Context, damper *serving.Damper) {
+func (w *Watch) checkAndReportObstacles(ctx context.Context, damper *serving.Damper) {
 	seen, known := w.cfg.Obstacles(ctx)
 	if !known || ctx.Err() != nil {
 		return
 	}
 	report, pending := damper.Report(w.cfg.HTTPPort(), seen, time.Now())
 	have, reported := w.cfg.State().Entrances.Get(w.cfg.Node)
-	if doubtful := !reported && pending && len(report.Obstacles) == 0; !doubtful && !have.Equal(report) { // no report is better than a false first one
-		w.report(ctx, report)
+	if doubtful := !reported && pending && len(report.Obstacles) == 0; !doubtful && !have.Equal(report) { // delay the first report while a suspected obstacle is unconfirmed, because it would wrongly say that all is well
+		w.proposeEntrance(ctx, report)
 	}
 }
 
-func (w *Watch) report(ctx context.Context, e state.Entrance) (done bool) {
+func (w *Watch) proposeEntrance(ctx context.Context, e state.Entrance) (done bool) {
 	err := w.cfg.Propose(ctx, state.ReportEntrance{Node: w.cfg.Node, Entrance: e})
 	if err != nil {
 		w.cfg.Log.Debug("cannot report why this node does not serve its ingresses", "err", err)

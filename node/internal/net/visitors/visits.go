@@ -19,30 +19,30 @@ import (
 )
 
 const (
-	visitEvery    = time.Minute
-	visitSoon     = 20 * time.Second // while something fails: somebody may be mending it
-	visitTimeout  = 10 * time.Second
-	visitsAtOnce  = 8
-	knocksAtOnce  = 512 // all of a large cluster, within one knockTimeout
-	mostWitnesses = 3   // so that two judge the door of the third
-	// KnockPatience is how long a witness may take for Knock.
-	KnockPatience = knockTimeout + 2*time.Second
+	probeInterval               = time.Minute
+	probeIntervalWhileFailing   = 20 * time.Second // used while a check fails, because somebody may be fixing the cause
+	redirectCheckTimeout        = 10 * time.Second
+	maxConcurrentRedirectChecks = 8
+	maxConcurrentPortProbes     = 512 // enough to probe all nodes of a large cluster within one probeTimeout
+	maxProbingNodes             = 3   // so that two other nodes probe the ports of each probing node
+	// KnockPatience is how long to wait for another node to run Knock.
+	KnockPatience = probeTimeout + 2*time.Second
 )
 
-// board has the latest findings of a patrol.
-type board struct {
+// probeResults holds the latest results of one runPeriodicProbes loop.
+type probeResults struct {
 	latest  atomic.Pointer[serving.Findings]
-	changed chan struct{} // capacity 1, or nil
+	changed chan struct{} // signals new results; has capacity 1, or is nil
 }
 
-func (b *board) read() serving.Findings {
+func (b *probeResults) load() serving.Findings {
 	if found := b.latest.Load(); found != nil {
 		return *found
 	}
 	return nil
 }
 
-func (b *board) post(found serving.Findings) {
+func (b *probeResults) publish(found serving.Findings) {
 	b.latest.Store(&found)
 	select {
 	case b.changed <- struct{}{}:
@@ -50,68 +50,69 @@ func (b *board) post(found serving.Findings) {
 	}
 }
 
-// Visits returns what this node has found as the leader.
+// Visits returns the results of the port probes and redirect checks that this node has run as the leader.
 func (w *Watch) Visits() serving.Visits {
-	return serving.Visits{Doors: w.doors.read(), Loops: w.loops.read()}
+	return serving.Visits{Doors: w.portResults.load(), Loops: w.redirectResults.load()}
 }
 
-// Knocked tells one reader of each round at the doors.
-func (w *Watch) Knocked() <-chan struct{} { return w.doors.changed }
+// Knocked returns a channel that is signalled after each round of port probes. It supports only one reader.
+func (w *Watch) Knocked() <-chan struct{} { return w.portResults.changed }
 
-// LeadKnocks has managers try the doors of the nodes, until ctx ends.
+// LeadKnocks periodically asks managers to connect to each node's public ports, until ctx ends.
 func (w *Watch) LeadKnocks(ctx context.Context, _ uint64) {
-	patrol(ctx, w, &w.doors, serving.DoorsToTry, w.shutDoors)
+	runPeriodicProbes(ctx, w, &w.portResults, serving.DoorsToTry, w.findUnreachablePorts)
 }
 
-// LeadVisits follows the redirects of the hosts behind a CDN, until ctx ends.
+// LeadVisits periodically checks the hosts behind a CDN for redirect loops, until ctx ends.
 func (w *Watch) LeadVisits(ctx context.Context, _ uint64) {
-	patrol(ctx, w, &w.loops, serving.Detours, w.loopingHosts)
+	runPeriodicProbes(ctx, w, &w.redirectResults, serving.Detours, w.findRedirectLoops)
 }
 
-// patrol tries the subjects when one is new, and each minute. It has no timer while there are none.
-func patrol[T any](ctx context.Context, w *Watch, b *board, subjectsOf func(*state.State) map[string]T, failing func(context.Context, *state.State, map[string]T) []string) {
+// runPeriodicProbes probes all subjects (ports or hosts) each minute, and whenever a new one appears. It sets no timer while there are none.
+func runPeriodicProbes[T any](ctx context.Context, w *Watch, b *probeResults, subjectsOf func(*state.State) map[string]T, failing func(context.Context, *state.State, map[string]T) []string) {
 	changed, stop := w.cfg.Changes()
 	defer stop()
-	defer b.post(nil)
-	var seen inputs
+	defer b.publish(nil)
+	var seen stateInputs
 	var wake time.Time
 	for ; ctx.Err() == nil; wait.Until(ctx, wake, changed) {
-		s, began, found := w.cfg.State(), time.Now(), b.read()
+		s, began, found := w.cfg.State(), time.Now(), b.load()
 		isDue := found == nil || !wake.IsZero() && !began.Before(wake)
-		if !isDue && inputsOf(s) == seen {
+		if !isDue && stateInputsOf(s) == seen {
 			continue
 		}
-		seen = inputsOf(s)
+		seen = stateInputsOf(s)
 		subjects := subjectsOf(s)
 		keys := state.SortedKeys(subjects)
 		if !isDue && !slices.ContainsFunc(keys, func(key string) bool { _, tried := found[key]; return !tried }) {
 			found = maps.Clone(found)
-			maps.DeleteFunc(found, func(key string, _ serving.Finding) bool { _, stays := subjects[key]; return !stays }) // to be tried if it returns
-			b.post(found)
+			maps.DeleteFunc(found, func(key string, _ serving.Finding) bool { _, stays := subjects[key]; return !stays }) // so that a removed subject is probed again if it comes back
+			b.publish(found)
 			wait.Rest(ctx, began)
 			continue
 		}
 		failed := failing(ctx, s, subjects)
 		found = found.After(keys, failed, began)
-		b.post(found)
+		b.publish(found)
 		switch {
 		case len(keys) == 0:
 			wake = time.Time{}
 		case found.InDoubt():
 			wake = began.Add(serving.ConfirmAfter)
 		case len(failed) > 0:
-			wake = time.Now().Add(visitSoon)
+			wake = time.Now().Add(probeIntervalWhileFailing)
 		default:
-			wake = time.Now().Add(visitEvery)
+			wake = time.Now().Add(probeInterval)
 		}
 	}
 }
 
-// shutDoors asks no worker, whose word could draw the visitors to itself.
-func (w *Watch) shutDoors(ctx context.Context, s *state.State, doors map[string]serving.Door) []string {
+// findUnreachablePorts returns the keys of the ports that the probing managers cannot connect to. It asks no worker node, because an untrusted node
+// could lie to attract the traffic.
+func (w *Watch) findUnreachablePorts(ctx context.Context, s *state.State, doors map[string]serving.Door) []string {
 	witnesses := []string{w.cfg.Node}
 	for id, n := range s.Nodes.Refs("") {
-		if n.Server && !n.Down && s.IsMember(id) && id != w.cfg.Node && len(witnesses) < mostWitnesses {
+		if n.Server && !n.Down && s.IsMember(id) && id != w.cfg.Node && len(witnesses) < maxProbingNodes {
 			witnesses = append(witnesses, id)
 		}
 	}
@@ -128,10 +129,10 @@ func (w *Watch) shutDoors(ctx context.Context, s *state.State, doors map[string]
 	return slices.DeleteFunc(state.SortedKeys(doors), func(key string) bool { return !doors[key].IsShut(reached) })
 }
 
-// Knock returns the addresses that take a connection from this machine.
+// Knock probes TCP addresses from this machine, and returns the addresses that accept a connection.
 func Knock(ctx context.Context, addresses []netip.AddrPort) ([]netip.AddrPort, error) {
-	dialer := net.Dialer{Timeout: knockTimeout}
-	reached := those(addresses, knocksAtOnce, func(address netip.AddrPort) bool {
+	dialer := net.Dialer{Timeout: probeTimeout}
+	reached := filterConcurrently(addresses, maxConcurrentPortProbes, func(address netip.AddrPort) bool {
 		conn, err := dialer.DialContext(ctx, "tcp", address.String())
 		if err == nil {
 			conn.Close()
@@ -141,20 +142,21 @@ func Knock(ctx context.Context, addresses []netip.AddrPort) ([]netip.AddrPort, e
 	return reached, ctx.Err()
 }
 
-func (w *Watch) loopingHosts(ctx context.Context, s *state.State, urls map[string]string) []string {
-	return those(state.SortedKeys(urls), visitsAtOnce, func(host string) bool {
-		ctx, cancel := context.WithTimeout(ctx, visitTimeout)
+func (w *Watch) findRedirectLoops(ctx context.Context, s *state.State, urls map[string]string) []string {
+	return filterConcurrently(state.SortedKeys(urls), maxConcurrentRedirectChecks, func(host string) bool {
+		ctx, cancel := context.WithTimeout(ctx, redirectCheckTimeout)
 		defer cancel()
 		addresses, err := w.lookUp(ctx, s, host)
-		return err == nil && redirects.ForEver(ctx, urls[host]+"/", dialAmong(addresses))
+		return err == nil && redirects.ForEver(ctx, urls[host]+"/", dialGlobalUnicast(addresses))
 	})
 }
 
-// dialAmong keeps a host's records from leading to the machine's loopback services, or to the credentials of its cloud.
-func dialAmong(addresses []netip.Addr) redirects.Dial {
-	dialer := net.Dialer{Timeout: knockTimeout}
+// dialGlobalUnicast dials only the global unicast addresses in the list, so that a DNS record cannot point the check at this machine's loopback
+// services or its cloud metadata service.
+func dialGlobalUnicast(addresses []netip.Addr) redirects.Dial {
+	dialer := net.Dialer{Timeout: probeTimeout}
 	return func(ctx context.Context, network, hostPort string) (net.Conn, error) {
-		_, port, _ := net.SplitHostPort(hostPort) // the transport has joined them
+		_, port, _ := net.SplitHostPort(hostPort) // cannot fail: the HTTP transport built hostPort
 		for _, address := range addresses {
 			if !address.IsGlobalUnicast() {
 				continue
@@ -167,8 +169,8 @@ func dialAmong(addresses []netip.Addr) redirects.Dial {
 	}
 }
 
-// those tests several elements at once.
-func those[T any](all []T, atOnce int, test func(T) bool) (passed []T) {
+// filterConcurrently returns the elements that pass test, running at most atOnce tests at a time.
+func filterConcurrently[T any](all []T, atOnce int, test func(T) bool) (passed []T) {
 	results := make([]bool, len(all))
 	var tests errgroup.Group
 	tests.SetLimit(atOnce)

@@ -60,9 +60,7 @@ func TestNothingLeadsOut(t *testing.T) {
 	}
 	must := func(err error) {
 		t.Helper()
-		if err != nil {
-			t.Fatal(err)
-		}
+		testkit.Check(t, err)
 	}
 	dir, shared := t.TempDir(), t.TempDir()
 	must(errors.Join(os.WriteFile(filepath.Join(dir, "file"), []byte("orders"), 0o600), unix.Mkfifo(filepath.Join(dir, "pipe"), 0o600)))
