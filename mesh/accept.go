@@ -114,7 +114,7 @@ func (m *Mesh) serveStream(ctx context.Context, c *Conn) {
 		c.abort(streamBadProto)
 		return
 	}
-	c.paced = p.paced()
+	c.paced = p.isThrottled()
 	if p == ProtoSession {
 		p = ProtoRPC
 	}

@@ -6,36 +6,37 @@ import (
 )
 
 const (
-	relayBurst = 48
-	relayCost  = int64(time.Second) // the time in which one try is earned
+	relayAttemptBurst = 48
+	relayRefillNanos  = int64(time.Second) // nanoseconds in which the limiter earns one more attempt
 )
 
-// allowance limits how many relays a node tries. Each try makes three nodes send about ten packets, and an overloaded
-// peer looks like a broken path to all nodes at once. Times are those of table.now.
-type allowance struct {
-	mu   sync.Mutex
-	full int64 // when all is earned back
+// relayRateLimiter limits how often a node tries to reach a peer through a relay. Each attempt makes three nodes send about ten packets, and an
+// overloaded peer looks like a broken path to all nodes at once. Times come from table.now.
+type relayRateLimiter struct {
+	mu         sync.Mutex
+	refilledAt int64 // the time at which the full burst is available again
 }
 
-func (a *allowance) leftLocked(now int64) int { return relayBurst - int(max(a.full-now, 0)/relayCost) }
-
-func (a *allowance) scarce(now int64) bool {
-	a.mu.Lock()
-	defer a.mu.Unlock()
-	return a.leftLocked(now) < relayBurst/2
+func (a *relayRateLimiter) remainingLocked(now int64) int {
+	return relayAttemptBurst - int(max(a.refilledAt-now, 0)/relayRefillNanos)
 }
 
-// take returns how many of the wanted tries may be made. The second half of the allowance goes one by one, and only to
-// promising searches.
-func (a *allowance) take(want int, promising bool, now int64) int {
+func (a *relayRateLimiter) isRunningLow(now int64) bool {
 	a.mu.Lock()
 	defer a.mu.Unlock()
-	if left := a.leftLocked(now); left < relayBurst/2 {
+	return a.remainingLocked(now) < relayAttemptBurst/2
+}
+
+// take returns how many of the wanted relay attempts may be made. With half the burst used, it grants one, and only to a promising search.
+func (a *relayRateLimiter) take(want int, promising bool, now int64) int {
+	a.mu.Lock()
+	defer a.mu.Unlock()
+	if left := a.remainingLocked(now); left < relayAttemptBurst/2 {
 		if !promising {
 			return 0
 		}
 		want = max(min(want, 1, left), 0)
 	}
-	a.full = max(a.full, now) + int64(want)*relayCost
+	a.refilledAt = max(a.refilledAt, now) + int64(want)*relayRefillNanos
 	return want
 }

@@ -12,7 +12,7 @@ import (
 	"time"
 )
 
-// reachError says why Join or Call got no connection to an address, and what a person can try.
+// reachError says why Join or Call could not connect to an address, and what the user can try.
 type reachError struct {
 	reason, hint string
 	err          error // the underlying error
@@ -21,45 +21,45 @@ type reachError struct {
 func (e *reachError) Error() string { return e.reason }
 func (e *reachError) Unwrap() error { return e.err }
 
-// Hint returns what a person can try after an error of Join or Call; "" if the cause is not known.
-func Hint(err error) string { return strings.Join(unique(hints(err)), " ") }
+// Hint returns advice for the user after an error from Join or Call, or "" if the cause is unknown.
+func Hint(err error) string { return strings.Join(unique(collectHints(err)), " ") }
 
-// hints returns a hint for each address that was tried.
-func hints(err error) (list []string) {
+// collectHints returns a hint for each address that was tried.
+func collectHints(err error) (list []string) {
 	switch e := err.(type) { //nolint:errorlint // errors.As would find only the first
 	case *reachError:
 		return []string{e.hint}
 	case interface{ Unwrap() error }:
-		return hints(e.Unwrap())
+		return collectHints(e.Unwrap())
 	case interface{ Unwrap() []error }:
 		for _, part := range e.Unwrap() {
-			list = append(list, hints(part)...)
+			list = append(list, collectHints(part)...)
 		}
 	}
 	return list
 }
 
-// diagnosed runs a handshake with an address, and explains its failure. QUIC's socket is not connected, so the kernel
-// tells it of no ICMP errors. A connected socket that has sent one byte collects them meanwhile.
-func diagnosed(ctx context.Context, to netip.AddrPort, handshake func() error) error {
-	dialer := net.Dialer{Control: reportUnreachable}
+// handshakeWithDiagnosis runs a handshake with an address, and explains any failure. QUIC's socket is not connected, so the kernel reports no ICMP
+// errors to it. A second, connected socket sends one byte and collects those errors meanwhile.
+func handshakeWithDiagnosis(ctx context.Context, to netip.AddrPort, handshake func() error) error {
+	dialer := net.Dialer{Control: enableICMPErrors}
 	witness, err := dialer.DialContext(ctx, "udp", to.String())
 	if err != nil {
-		return explainReach(to.String(), err, time.Now())
+		return explainUnreachable(to.String(), err, time.Now())
 	}
 	defer witness.Close()
-	_, seen := witness.Write([]byte{0}) // neither QUIC nor gossip: a node drops it
+	_, seen := witness.Write([]byte{0}) // neither QUIC nor gossip, so a node ignores it
 	if err = handshake(); timedOut(err) {
 		if seen == nil {
-			_, seen = witness.Write([]byte{0}) // fails with the error that has arrived
+			_, seen = witness.Write([]byte{0}) // this write returns any ICMP error that has arrived
 		}
 		err = errors.Join(err, seen)
 	}
-	return explainReach(to.String(), err, time.Now())
+	return explainUnreachable(to.String(), err, time.Now())
 }
 
-// explainReach returns a *reachError for a failure to reach HOST:PORT if its cause is known, and otherwise err.
-func explainReach(addr string, err error, now time.Time) error {
+// explainUnreachable returns a *reachError for a failure to reach HOST:PORT if its cause is known, and otherwise err.
+func explainUnreachable(addr string, err error, now time.Time) error {
 	host, port, _ := net.SplitHostPort(addr)
 	target := fmt.Sprintf("UDP port %s of %s", port, host)
 	e := &reachError{err: err}

@@ -39,7 +39,7 @@ func TestEachCauseHasItsHint(t *testing.T) {
 		"the machine is on": errors.Join(context.DeadlineExceeded, syscall.EHOSTUNREACH),
 		"outgoing":          syscall.EPERM,
 	} {
-		if err := explainReach("n1:7000", cause, time.Now()); !strings.Contains(err.Error(), "UDP port 7000") || !strings.Contains(Hint(err), hint) {
+		if err := explainUnreachable("n1:7000", cause, time.Now()); !strings.Contains(err.Error(), "UDP port 7000") || !strings.Contains(Hint(err), hint) {
 			t.Errorf("want %q: %v; hint %q", hint, err, Hint(err))
 		}
 	}

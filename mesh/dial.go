@@ -147,7 +147,7 @@ func (m *Mesh) race(ctx context.Context, k linkKey) (*link, error) {
 		return l, directErr
 	}
 	detour := func(ctx context.Context) (*link, error) {
-		to, ok := m.paths.await(ctx, k.id, directOver.Load)
+		to, ok := m.paths.awaitWorkingPath(ctx, k.id, directOver.Load)
 		if !ok || slices.Contains(addrs, to.String()) {
 			return nil, errNoDetour
 		}

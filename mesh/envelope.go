@@ -7,48 +7,48 @@ import (
 	"net/netip"
 )
 
-// hop is the first byte of an envelope. The numbers are part of the protocol.
-type hop byte
+// envelopeHop is the first byte of an envelope, and says which leg of a relayed route it is on. The numbers are part of the wire protocol.
+type envelopeHop byte
 
 const (
-	hopDirect    hop = 0x2b
-	hopToRelay   hop = 0x2c
-	hopFromRelay hop = 0x2d
+	hopDirect    envelopeHop = 0x2b
+	hopToRelay   envelopeHop = 0x2c
+	hopFromRelay envelopeHop = 0x2d
 
-	hopFromPerson hop = 0x2e
-	hopToPerson   hop = 0x2f
+	hopFromPerson envelopeHop = 0x2e
+	hopToPerson   envelopeHop = 0x2f
 )
 
-// shortID is the start of a node's id. Two whole ids do not fit beside a QUIC packet.
+// shortID is the first eight bytes of a node's id. Two full ids would not fit into a datagram next to a QUIC packet.
 type shortID [8]byte
 
-func shorten(id string) (s shortID) {
-	b, _ := lowerBase32.DecodeString(id) // an invalid id belongs to no node
+func toShortID(id string) (s shortID) {
+	b, _ := lowerBase32.DecodeString(id) // ignore the error, because an invalid id matches no node
 	copy(s[:], b)
 	return s
 }
 
-// envelope carries a ping, a pong or a relayed packet over one hop. doc.go draws it.
+// envelope is an authenticated datagram that carries a ping, a pong or a relayed packet over one hop. doc.go shows its format.
 type envelope struct {
-	hop     hop
-	sender  shortID // of this hop
+	hop     envelopeHop
+	sender  shortID // the node that sends this hop
 	far     shortID // the destination on the hop to a relay, the origin on the hop from it
-	payload []byte  // not empty
+	payload []byte  // never empty
 }
 
 const (
-	envelopeHead = 1 + 2*len(shortID{})
-	macSize      = 15 // all that an MTU of 1280 leaves
+	envelopeHeaderSize = 1 + 2*len(shortID{})
+	macSize            = 15 // all the bytes that are left with an MTU of 1280
 )
 
-// macKey authenticates envelopes.
+// macKey is the HMAC key that authenticates envelopes (ping and relay datagrams).
 type macKey [sha256.Size]byte
 
 func deriveMACKey(gossipKey []byte) macKey {
 	return sha256.Sum256(append([]byte("isonomia envelope key\x00"), gossipKey...))
 }
 
-// sum covers the receiver, so that another node at the same address drops the envelope.
+// sum returns the MAC of data. It includes the receiver's id, so that a different node at the same address drops the envelope.
 func (k macKey) sum(receiver shortID, data []byte) []byte {
 	h := hmac.New(sha256.New, k[:])
 	h.Write(receiver[:])
@@ -57,11 +57,11 @@ func (k macKey) sum(receiver shortID, data []byte) []byte {
 }
 
 func isEnvelope(b []byte) bool {
-	return len(b) > envelopeHead+macSize && hop(b[0]) >= hopDirect && hop(b[0]) <= hopToPerson
+	return len(b) > envelopeHeaderSize+macSize && envelopeHop(b[0]) >= hopDirect && envelopeHop(b[0]) <= hopToPerson
 }
 
 func (e envelope) seal(key macKey, receiver shortID) []byte {
-	b := make([]byte, 0, envelopeHead+len(e.payload)+macSize)
+	b := make([]byte, 0, envelopeHeaderSize+len(e.payload)+macSize)
 	b = append(b, byte(e.hop))
 	b = append(b, e.sender[:]...)
 	b = append(b, e.far[:]...)
@@ -69,7 +69,7 @@ func (e envelope) seal(key macKey, receiver shortID) []byte {
 	return append(b, key.sum(receiver, b)...)
 }
 
-// openEnvelope reports whether b was sealed for the receiver with one of the keys. The payload points into b.
+// openEnvelope parses b, and reports whether its MAC is valid for the receiver under one of the keys. The payload aliases b.
 func openEnvelope(b []byte, keys []macKey, receiver shortID) (envelope, bool) {
 	if !isEnvelope(b) {
 		return envelope{}, false
@@ -77,13 +77,13 @@ func openEnvelope(b []byte, keys []macKey, receiver shortID) (envelope, bool) {
 	data, mac := b[:len(b)-macSize], b[len(b)-macSize:]
 	for _, k := range keys {
 		if hmac.Equal(mac, k.sum(receiver, data)) {
-			return envelope{hop(data[0]), shortID(data[1:]), shortID(data[1+len(shortID{}):]), data[envelopeHead:]}, true
+			return envelope{envelopeHop(data[0]), shortID(data[1:]), shortID(data[1+len(shortID{}):]), data[envelopeHeaderSize:]}, true
 		}
 	}
 	return envelope{}, false
 }
 
-// pingKind is the first byte of a ping. No QUIC or gossip packet begins with one. The numbers are part of the protocol.
+// pingKind is the first byte of a ping or pong. No QUIC or gossip packet begins with these values. They are part of the wire protocol.
 type pingKind byte
 
 const (
@@ -92,14 +92,14 @@ const (
 	kindPong   pingKind = 3
 )
 
-// ping tests one path in both directions. The pong repeats it, so the sender need not remember its pings.
+// ping tests one network path in both directions. The pong echoes its fields, so the sender need not remember its pings.
 type ping struct {
 	Kind   pingKind
-	Streak uint8 // how many pings in a row this path has answered before
+	Streak uint8 // how many consecutive earlier pings were answered on this path
 	Boot   boot
-	Sent   int64    // on the sender's table.now
-	To     wireAddr // where a direct ping was sent
-	Seen   wireAddr // where the relay got this message from
+	Sent   int64    // send time, by the sender's table.now
+	To     wireAddr // the address to which a direct ping was sent
+	Seen   wireAddr // the source address from which the relay received this message
 }
 
 func (p ping) encode() []byte {
@@ -107,7 +107,7 @@ func (p ping) encode() []byte {
 	return b
 }
 
-// parsePing ignores bytes that a later version may append.
+// parsePing decodes a ping or pong. It ignores trailing bytes, which a later version may append.
 func parsePing(b []byte) (ping, bool) {
 	if len(b) == 0 || pingKind(b[0]) < kindPing || pingKind(b[0]) > kindPong {
 		return ping{}, false
@@ -123,7 +123,7 @@ type wireAddr struct {
 	Port uint16
 }
 
-func toWire(a netip.AddrPort) wireAddr { return wireAddr{a.Addr().As16(), a.Port()} }
+func toWireAddr(a netip.AddrPort) wireAddr { return wireAddr{a.Addr().As16(), a.Port()} }
 
 func (w wireAddr) addrPort() netip.AddrPort {
 	if w.Port == 0 {

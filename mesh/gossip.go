@@ -61,9 +61,9 @@ type gossip struct {
 	m      *Mesh
 	serf   *serf.Serf
 	ring   *memberlist.Keyring
-	guard  guard
+	guard  gossipValidator
 	events chan serf.Event
-	dials  pacer // to suspects
+	dials  jobLimiter // to suspects
 
 	meeting sync.Mutex // guards leaving; held during meet
 	leaving bool
@@ -141,7 +141,7 @@ func (g *gossip) memberlistConfig(t *transport, l *log.Logger) *memberlist.Confi
 	conf.TCPTimeout = gossipStream
 	conf.Ping = pings{g.m}
 	// memberlist calls this exactly when a direct probe had no answer. It reports that event in no other way.
-	conf.DisableTcpPingsForNode = func(id string) bool { return !g.unanswered(id) }
+	conf.DisableTcpPingsForNode = func(id string) bool { return !g.handleProbeTimeout(id) }
 	return conf
 }
 
@@ -151,13 +151,13 @@ type pings struct{ m *Mesh }
 func (pings) AckPayload() []byte { return appendClock(nil, time.Now()) }
 
 func (p pings) NotifyPingComplete(n *memberlist.Node, rtt time.Duration, clock []byte) {
-	p.m.gossip.record(n.Name, newSample(time.Now(), rtt, clock))
+	p.m.gossip.recordSample(n.Name, newSample(time.Now(), rtt, clock))
 	p.m.hear(p.m.table.get(n.Name), p.m.table.now())
 }
 
 // hear records that authenticated data came from the peer.
 func (m *Mesh) hear(p *peer, now int64) {
-	was := p.suspect()
+	was := p.isSuspect()
 	p.heard.Store(now)
 	if was {
 		m.notify()
@@ -311,7 +311,7 @@ func (m *Mesh) member(s serf.Member) Member {
 		}
 	}
 	out := Member{ID: s.Name, Name: tags[nameTag], Addr: s.Tags[addrTag], Status: status(s.Status), Tags: tags}
-	if p := m.table.lookup(s.Name); p != nil && out.Status == StatusAlive && s.Name != m.id.ID && p.suspect() {
+	if p := m.table.lookup(s.Name); p != nil && out.Status == StatusAlive && s.Name != m.id.ID && p.isSuspect() {
 		out.Status = StatusSuspect
 	}
 	if a := m.table.active(s.Name); a.IsValid() {
@@ -331,7 +331,7 @@ func (m *Mesh) Status(id string) Status {
 	case s != serf.StatusAlive || id == m.id.ID:
 		return status(s)
 	}
-	if p := m.table.lookup(id); p != nil && p.suspect() {
+	if p := m.table.lookup(id); p != nil && p.isSuspect() {
 		return StatusSuspect
 	}
 	return StatusAlive

@@ -8,39 +8,39 @@ import (
 	"github.com/hashicorp/memberlist"
 )
 
-// gossipMsg is the first byte of a message of memberlist. These are the kinds that the releases send, and no other passes.
-type gossipMsg byte
+// gossipMessageType is the first byte of a memberlist message. Only the types that Isonomia's releases send are listed, and all others are rejected.
+type gossipMessageType byte
 
 const (
-	msgPing         gossipMsg = 0
-	msgIndirectPing gossipMsg = 1
-	msgAck          gossipMsg = 2
-	msgSuspect      gossipMsg = 3
-	msgAlive        gossipMsg = 4
-	msgDead         gossipMsg = 5
-	msgPushPull     gossipMsg = 6
-	msgCompound     gossipMsg = 7
-	msgUser         gossipMsg = 8 // carries a serfMsg
-	msgEncrypted    gossipMsg = 10
-	msgNack         gossipMsg = 11
-	msgChecksum     gossipMsg = 12
-	msgError        gossipMsg = 13
+	msgPing         gossipMessageType = 0
+	msgIndirectPing gossipMessageType = 1
+	msgAck          gossipMessageType = 2
+	msgSuspect      gossipMessageType = 3
+	msgAlive        gossipMessageType = 4
+	msgDead         gossipMessageType = 5
+	msgPushPull     gossipMessageType = 6
+	msgCompound     gossipMessageType = 7
+	msgUser         gossipMessageType = 8 // contains a Serf message
+	msgEncrypted    gossipMessageType = 10
+	msgNack         gossipMessageType = 11
+	msgChecksum     gossipMessageType = 12
+	msgError        gossipMessageType = 13
 )
 
-// serfMsg is the same for serf, whose queries, events and relays are not used.
-type serfMsg byte
+// serfMessageType is the first byte of a Serf message. Serf's queries, events and relays are not used, and so are rejected.
+type serfMessageType byte
 
 const (
-	serfLeave serfMsg = 0
-	serfJoin  serfMsg = 1
+	serfLeave serfMessageType = 0
+	serfJoin  serfMessageType = 1
 )
 
 const (
-	checksumHead = 5 // msgChecksum and a CRC-32
-	versionBytes = 6 // lowest, highest and current protocol, of memberlist and of serf
+	checksumHeaderSize   = 5 // msgChecksum and a CRC-32
+	protocolVersionCount = 6 // lowest, highest and current protocol, of memberlist and of serf
 )
 
-// These have all fields of memberlist's types, in their order, so that both decode any input alike.
+// These types copy all fields of memberlist's wire types, in the same order, so that both decode any input identically.
 type (
 	wireAlive struct {
 		Incarnation uint32
@@ -64,25 +64,25 @@ type (
 	}
 )
 
-// wireSerfState has the fields of serf's state up to its only map.
+// wireSerfState copies the fields of Serf's push-pull message, up to and including its only map.
 type wireSerfState struct {
 	LTime        uint64
-	StatusLTimes onlyMap
+	StatusLTimes strictMsgpackMap
 }
 
-// checkDatagram checks the plaintext of a datagram.
+// checkDatagram validates a decrypted gossip datagram.
 func checkDatagram(b []byte) error {
-	if len(b) >= checksumHead && gossipMsg(b[0]) == msgChecksum {
-		b = b[checksumHead:]
+	if len(b) >= checksumHeaderSize && gossipMessageType(b[0]) == msgChecksum {
+		b = b[checksumHeaderSize:]
 	}
-	return checkPart(b)
+	return checkGossipMessage(b)
 }
 
-func checkPart(b []byte) error {
+func checkGossipMessage(b []byte) error {
 	if len(b) < 2 {
-		return errCutShort
+		return errGossipTruncated
 	}
-	switch kind, body := gossipMsg(b[0]), b[1:]; kind {
+	switch kind, body := gossipMessageType(b[0]), b[1:]; kind {
 	case msgPing, msgIndirectPing, msgAck, msgNack, msgSuspect, msgDead:
 		return checkMsgpack(body)
 	case msgAlive:
@@ -90,12 +90,12 @@ func checkPart(b []byte) error {
 			return err
 		}
 		var alive wireAlive
-		if err := codec.NewDecoderBytes(body, &msgpack).Decode(&alive); err != nil {
+		if err := codec.NewDecoderBytes(body, &msgpackHandle).Decode(&alive); err != nil {
 			return err
 		}
-		return checkNode(alive.Vsn, alive.Meta)
+		return checkNodeMetadata(alive.Vsn, alive.Meta)
 	case msgUser:
-		if kind := serfMsg(body[0]); kind != serfLeave && kind != serfJoin {
+		if kind := serfMessageType(body[0]); kind != serfLeave && kind != serfJoin {
 			return fmt.Errorf("unexpected Serf message of kind %d", kind)
 		}
 		return checkMsgpack(body[1:])
@@ -106,18 +106,18 @@ func checkPart(b []byte) error {
 	}
 }
 
-// checkCompound takes count lengths of two bytes, and then the parts. The size of a datagram limits the nesting.
+// checkCompound validates a compound message: count two-byte lengths, followed by the parts. The size of a datagram limits the nesting.
 func checkCompound(count int, b []byte) error {
 	if len(b) < 2*count {
-		return errCutShort
+		return errGossipTruncated
 	}
 	parts := b[2*count:]
 	for i := range count {
 		size := int(binary.BigEndian.Uint16(b[2*i:]))
 		if size > len(parts) {
-			return errCutShort
+			return errGossipTruncated
 		}
-		if err := checkPart(parts[:size:size]); err != nil {
+		if err := checkGossipMessage(parts[:size:size]); err != nil {
 			return err
 		}
 		parts = parts[size:]
@@ -125,12 +125,12 @@ func checkCompound(count int, b []byte) error {
 	return nil
 }
 
-// checkStreamMessage checks the plaintext of a request or an answer on a stream.
+// checkStreamMessage validates a decrypted gossip request or response from a stream.
 func checkStreamMessage(b []byte) error {
 	if len(b) < 2 {
-		return errCutShort
+		return errGossipTruncated
 	}
-	switch kind, body := gossipMsg(b[0]), b[1:]; kind {
+	switch kind, body := gossipMessageType(b[0]), b[1:]; kind {
 	case msgPing, msgAck, msgError:
 		return checkMsgpack(body)
 	case msgPushPull:
@@ -140,12 +140,12 @@ func checkStreamMessage(b []byte) error {
 	}
 }
 
-// checkPushPull takes a header, the nodes, and serf's state. memberlist allocates whatever the header announces.
+// checkPushPull validates a push-pull message: a header, the nodes, and Serf's state. memberlist would allocate whatever size the header claims.
 func checkPushPull(b []byte) error {
 	if err := checkMsgpack(b); err != nil {
 		return err
 	}
-	decoder := codec.NewDecoderBytes(b, &msgpack)
+	decoder := codec.NewDecoderBytes(b, &msgpackHandle)
 	var head wirePushPull
 	if err := decoder.Decode(&head); err != nil {
 		return err
@@ -155,7 +155,7 @@ func checkPushPull(b []byte) error {
 		if err := decoder.Decode(&node); err != nil {
 			return err
 		}
-		if err := checkNode(node.Vsn, node.Meta); err != nil {
+		if err := checkNodeMetadata(node.Vsn, node.Meta); err != nil {
 			return err
 		}
 	}
@@ -163,12 +163,12 @@ func checkPushPull(b []byte) error {
 	if len(ofSerf) < 2 || len(ofSerf) != head.UserStateLen {
 		return fmt.Errorf("the Serf state has %d bytes, but its header announces %d", len(ofSerf), head.UserStateLen)
 	}
-	return codec.NewDecoderBytes(ofSerf[1:], &msgpack).Decode(new(wireSerfState))
+	return codec.NewDecoderBytes(ofSerf[1:], &msgpackHandle).Decode(new(wireSerfState))
 }
 
-func checkNode(versions, meta []byte) error {
-	if len(versions) < versionBytes {
-		return fmt.Errorf("a node has %d protocol versions, want %d", len(versions), versionBytes)
+func checkNodeMetadata(versions, meta []byte) error {
+	if len(versions) < protocolVersionCount {
+		return fmt.Errorf("a node has %d protocol versions, want %d", len(versions), protocolVersionCount)
 	}
 	if len(meta) > memberlist.MetaMaxSize {
 		return fmt.Errorf("a node has %d bytes of tags, the limit is %d", len(meta), memberlist.MetaMaxSize)

@@ -13,26 +13,26 @@ import (
 )
 
 const (
-	// sealVersion precedes memberlist's nonce and ciphertext. It is not authenticated, and version 0 makes memberlist
-	// cut off padding unchecked: with that, anybody could turn a captured datagram into a panic.
-	sealVersion = 1
+	// gossipEncryptionVersion is the byte before memberlist's nonce and ciphertext. It is not authenticated, and version 0 makes memberlist strip
+	// padding without a check. If version 0 were accepted, anybody could turn a captured datagram into a panic.
+	gossipEncryptionVersion = 1
 
-	frameHead = 5       // on a stream: msgEncrypted and the length
-	maxFrame  = 4 << 20 // bytes: the state of over 5,000 nodes with the longest tags
+	gossipFrameHeaderSize = 5       // msgEncrypted and a four-byte length
+	maxGossipFrameBytes   = 4 << 20 // enough for the state of over 5,000 nodes with the longest tags
 )
 
 var (
-	errGossipRefused = errors.New("gossip refused")
-	errNotSealed     = errors.New("not encrypted with a gossip key of this node")
+	errGossipRefused    = errors.New("gossip refused")
+	errUnknownGossipKey = errors.New("not encrypted with a gossip key of this node")
 )
 
-// guard decrypts and checks all gossip before memberlist gets it. memberlist and serf trust whoever has the key, and
-// panic on some messages. Workers have the key, but are not trusted.
-type guard struct {
+// gossipValidator decrypts and validates all gossip before memberlist receives it. memberlist and Serf trust whoever has the key, and panic on some
+// messages. Workers have the key, but are not trusted.
+type gossipValidator struct {
 	keys atomic.Pointer[[]cipher.AEAD]
 }
 
-func (g *guard) setKeys(keys [][]byte) error {
+func (g *gossipValidator) setKeys(keys [][]byte) error {
 	ciphers := make([]cipher.AEAD, len(keys))
 	for i, key := range keys {
 		block, err := aes.NewCipher(key)
@@ -47,10 +47,10 @@ func (g *guard) setKeys(keys [][]byte) error {
 	return nil
 }
 
-// inspect checks the plaintext under each key that fits: a member can make a ciphertext that opens with two.
-func (g *guard) inspect(sealed, head []byte, check func(plain []byte) error) error {
-	verdict := errNotSealed
-	if ciphertext, ok := bytes.CutPrefix(sealed, []byte{sealVersion}); ok {
+// validateEncrypted checks the plaintext under every key that decrypts the message, because a member can craft a ciphertext that two keys decrypt.
+func (g *gossipValidator) validateEncrypted(sealed, head []byte, check func(plain []byte) error) error {
+	verdict := errUnknownGossipKey
+	if ciphertext, ok := bytes.CutPrefix(sealed, []byte{gossipEncryptionVersion}); ok {
 		for _, key := range *g.keys.Load() {
 			if plain, err := key.Open(nil, nil, ciphertext, head); err == nil {
 				if verdict = check(plain); verdict != nil {
@@ -65,44 +65,46 @@ func (g *guard) inspect(sealed, head []byte, check func(plain []byte) error) err
 	return nil
 }
 
-func (g *guard) inspectDatagram(sealed []byte) error { return g.inspect(sealed, nil, checkDatagram) }
+func (g *gossipValidator) validateDatagram(sealed []byte) error {
+	return g.validateEncrypted(sealed, nil, checkDatagram)
+}
 
-// readFrame returns the next message of a stream, still encrypted, if it passes.
-func (g *guard) readFrame(r io.Reader) ([]byte, error) {
-	head := make([]byte, frameHead)
+// readFrame returns the next message of a stream, still encrypted, if it passes validation.
+func (g *gossipValidator) readFrame(r io.Reader) ([]byte, error) {
+	head := make([]byte, gossipFrameHeaderSize)
 	if _, err := io.ReadFull(r, head); err != nil {
 		return nil, err
 	}
-	if gossipMsg(head[0]) != msgEncrypted {
-		return nil, fmt.Errorf("%w: %w", errGossipRefused, errNotSealed)
+	if gossipMessageType(head[0]) != msgEncrypted {
+		return nil, fmt.Errorf("%w: %w", errGossipRefused, errUnknownGossipKey)
 	}
 	size := binary.BigEndian.Uint32(head[1:])
-	if size > maxFrame {
-		return nil, fmt.Errorf("%w: %d bytes, the limit is %d", errGossipRefused, size, maxFrame)
+	if size > maxGossipFrameBytes {
+		return nil, fmt.Errorf("%w: %d bytes, the limit is %d", errGossipRefused, size, maxGossipFrameBytes)
 	}
-	frame := bytes.NewBuffer(head) // grows with what arrives, not with what is announced
+	frame := bytes.NewBuffer(head) // grows with the bytes received, not with the claimed size
 	if _, err := io.CopyN(frame, r, int64(size)); err != nil {
 		return nil, err
 	}
-	if err := g.inspect(frame.Bytes()[frameHead:], head, checkStreamMessage); err != nil {
+	if err := g.validateEncrypted(frame.Bytes()[gossipFrameHeaderSize:], head, checkStreamMessage); err != nil {
 		return nil, err
 	}
 	return frame.Bytes(), nil
 }
 
-// guardedStream yields only messages that have passed the guard.
-type guardedStream struct {
+// validatedGossipStream is a connection whose Read returns only gossip messages that have passed validation.
+type validatedGossipStream struct {
 	net.Conn
-	guard  *guard
-	passed []byte // and not yet read
-	err    error
+	guard     *gossipValidator
+	validated []byte // validated bytes that have not been read yet
+	err       error
 }
 
-func (s *guardedStream) Read(b []byte) (int, error) {
-	if len(s.passed) == 0 && s.err == nil {
-		s.passed, s.err = s.guard.readFrame(s.Conn)
+func (s *validatedGossipStream) Read(b []byte) (int, error) {
+	if len(s.validated) == 0 && s.err == nil {
+		s.validated, s.err = s.guard.readFrame(s.Conn)
 	}
-	n := copy(b, s.passed)
-	s.passed = s.passed[n:]
+	n := copy(b, s.validated)
+	s.validated = s.validated[n:]
 	return n, s.err
 }

@@ -21,9 +21,9 @@ import (
 
 // Kinds that no release sends.
 const (
-	msgCompressed gossipMsg = 9
-	msgLabel      gossipMsg = 244
-	serfQuery     serfMsg   = 4
+	msgCompressed gossipMessageType = 9
+	msgLabel      gossipMessageType = 244
+	serfQuery     serfMessageType   = 4
 )
 
 type fields = map[string]any
@@ -33,7 +33,7 @@ var allVersions = []byte{1, 5, 2, 2, 5, 4}
 func message[Kind ~byte](kind Kind, values ...any) []byte {
 	b := bytes.NewBuffer([]byte{byte(kind)})
 	for _, v := range values {
-		codec.NewEncoder(b, &msgpack).MustEncode(v)
+		codec.NewEncoder(b, &msgpackHandle).MustEncode(v)
 	}
 	return b.Bytes()
 }
@@ -43,13 +43,15 @@ func aliveMessage(name string, versions []byte) []byte {
 }
 
 func pushPullMessage(name string, versions []byte) []byte {
-	const serfPushPull serfMsg = 2
+	const serfPushPull serfMessageType = 2
 	ofSerf := message(serfPushPull, fields{"LTime": 1, "StatusLTimes": fields{name: 1}})
 	return append(message(msgPushPull, wirePushPull{Nodes: 1, UserStateLen: len(ofSerf)},
 		wireNodeState{Incarnation: 1, Name: name, Addr: fakeIP(name), Vsn: versions}), ofSerf...)
 }
 
-func userMessage(kind serfMsg, f fields) []byte { return append(message(msgUser), message(kind, f)...) }
+func userMessage(kind serfMessageType, f fields) []byte {
+	return append(message(msgUser), message(kind, f)...)
+}
 
 func compound(parts ...[]byte) []byte {
 	b := []byte{byte(msgCompound), byte(len(parts))}
@@ -74,7 +76,7 @@ func checksummed(b []byte) []byte {
 func labelled(b []byte) []byte { return append([]byte{byte(msgLabel), 1, 'x'}, b...) }
 
 func sealedBy(m *Mesh, plain, head []byte) []byte {
-	return (*m.gossip.guard.keys.Load())[0].Seal([]byte{sealVersion}, nil, plain, head)
+	return (*m.gossip.guard.keys.Load())[0].Seal([]byte{gossipEncryptionVersion}, nil, plain, head)
 }
 
 func framedBy(m *Mesh, plain []byte) []byte {
@@ -124,7 +126,7 @@ func badStreamMessages() map[string][]byte {
 		"short versions":     pushPullMessage("bad", allVersions[:5]),
 		"compressed":         compressed(pushPullMessage("bad", allVersions[:1])),
 		"expands to nothing": compressed(nil),
-		"expands":            compressed(append(pushPullMessage("bad", allVersions), make([]byte, maxFrame)...)),
+		"expands":            compressed(append(pushPullMessage("bad", allVersions), make([]byte, maxGossipFrameBytes)...)),
 		"hidden value":       hiddenValue(),
 		"missing nodes":      message(msgPushPull, wirePushPull{Nodes: 1 << 20}),
 		"huge value":         hugeValue,
@@ -198,7 +200,7 @@ func TestMalformedGossipIsRefused(t *testing.T) {
 	// memberlist refuses a label too, as long as the mesh has none.
 	datagram("labelled", labelled(sealedBy(worker, aliveMessage("bad", allVersions[:5]), []byte("x"))))
 	stream("labelled", labelled(framedBy(worker, nil)))
-	stream("too long", framedBy(worker, append(pushPullMessage("bad", allVersions), make([]byte, maxFrame)...)))
+	stream("too long", framedBy(worker, append(pushPullMessage("bad", allVersions), make([]byte, maxGossipFrameBytes)...)))
 }
 
 // answerGossip makes m give one answer to all gossip streams.
@@ -236,13 +238,13 @@ func FuzzGossip(f *testing.F) {
 	}
 	f.Add(pushPullMessage("n", allVersions))
 	f.Add(compound(aliveMessage("n", allVersions), userMessage(serfLeave, fields{"LTime": 9, "Node": "n", "Prune": true})))
-	for _, kind := range []gossipMsg{msgPing, msgIndirectPing, msgAck, msgSuspect, msgDead} {
+	for _, kind := range []gossipMessageType{msgPing, msgIndirectPing, msgAck, msgSuspect, msgDead} {
 		f.Add(message(kind, fields{"SeqNo": 1, "Incarnation": 1, "Node": "n"}))
 	}
 	manager, worker := newTestCluster(f).pair(f)
 	f.Fuzz(func(t *testing.T, plain []byte) {
 		allocatesLittle(t, func() {
-			_ = manager.gossip.guard.inspectDatagram(plain) // as a stranger would send it
+			_ = manager.gossip.guard.validateDatagram(plain) // as a stranger would send it
 			_, _ = manager.gossip.guard.readFrame(bytes.NewReader(plain))
 			if len(plain) < gossipPacket && checkDatagram(plain) == nil {
 				sendDatagram(t, worker, manager, sealedBy(worker, plain, nil))

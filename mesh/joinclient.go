@@ -30,7 +30,7 @@ func Join(ctx context.Context, addr string, id *Identity, caFingerprint string, 
 	}
 	ips, err := resolve(ctx, addr)
 	if err != nil {
-		return nil, fmt.Errorf("join: %w: %w", ErrUnreachable, explainReach(addr, err, time.Now()))
+		return nil, fmt.Errorf("join: %w: %w", ErrUnreachable, explainUnreachable(addr, err, time.Now()))
 	}
 	var errs []error
 	for _, ip := range ips {
@@ -59,7 +59,7 @@ func joinIP(ctx context.Context, to netip.AddrPort, id *Identity, fp string, req
 		return nil, err
 	}
 	var qc *quic.Conn
-	err = diagnosed(ctx, to, func() (err error) {
+	err = handshakeWithDiagnosis(ctx, to, func() (err error) {
 		qc, err = tr.Dial(ctx, net.UDPAddrFromAddrPort(to), conf, quicConfig(control))
 		return v.or(err)
 	})

@@ -11,6 +11,6 @@ func (m *Mesh) Latency(id string) time.Duration {
 		return sample.RTT
 	}
 	s := l.qc.ConnectionStats()
-	// One pause of the peer would stay in the averages for dozens of samples.
+	// Cap by the latest sample, because one pause of the peer would inflate the averages for dozens of samples.
 	return min(s.SmoothedRTT+s.MeanDeviation, 2*s.LatestRTT)
 }

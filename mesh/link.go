@@ -65,14 +65,14 @@ type link struct {
 	chain  []*x509.Certificate
 	peer   *peer
 
-	throttle throttle // of the transfers on this link
-	gauge    gauge
+	throttle transferThrottle // of the transfers on this link
+	gauge    staleRTTDetector
 
 	streams  atomic.Int32 // open now
 	used     atomic.Int64 // when a stream was last opened, accepted or released
 	received atomic.Int64 // when a stream last brought data
 	doubted  atomic.Bool  // closeIfSilent is probing
-	traffic  traffic      // belongs to paths.watch
+	traffic  packetCounts // belongs to monitorPaths
 	silent   atomic.Bool  // its packets had no answer at the last look
 }
 
@@ -83,8 +83,8 @@ func newLink(m *Mesh, qc *quic.Conn, c class, dialed bool) (*link, error) {
 		return nil, err
 	}
 	l := &link{m: m, qc: qc, id: NodeID(pub), class: c, dialed: dialed, pub: pub, chain: certs}
-	l.remote = l.writesTo()
-	m.paths.reclaim(l.remote)
+	l.remote = l.remoteAddr()
+	m.paths.endDiversion(l.remote)
 	l.peer = m.table.get(l.id)
 	l.hear()
 	l.used.Store(m.table.now())
@@ -136,7 +136,7 @@ func (l *link) open(ctx context.Context, p Proto) (*Conn, error) {
 		return nil, fmt.Errorf("open %v stream to %q: %w", p, l.id, connError(err))
 	}
 	c := l.use(s)
-	c.paced = p.paced()
+	c.paced = p.isThrottled()
 	if _, err := c.Write([]byte{byte(p)}); err != nil {
 		_ = c.Close()
 		return nil, fmt.Errorf("open %v stream to %q: %w", p, l.id, err)

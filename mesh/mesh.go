@@ -77,13 +77,13 @@ type Mesh struct {
 
 	table     *table
 	links     *links
-	paths     *paths
+	paths     *pathRouter
 	listeners *listeners
 	gossip    *gossip
 	rejoin    *rejoin
 	joins     chan struct{} // semaphore: one slot per join in progress
 	strangers strangers
-	passages  passages
+	passages  passageSet
 	changed   chan struct{} // capacity 1
 
 	keysMu   sync.Mutex // guards lastKeys; held while OnKeys runs
@@ -144,7 +144,7 @@ func prepare(cfg Config) (*Mesh, error) {
 		table: newTable(cfg.Identity.ID), links: newLinks(), listeners: newListeners(),
 		joins: make(chan struct{}, maxJoins), changed: make(chan struct{}, 1)}
 	_, _ = rand.Read(m.boot[:]) // never fails (crypto/rand)
-	m.gossip, m.rejoin, m.paths = newGossip(m), newRejoin(m), newPaths(m)
+	m.gossip, m.rejoin, m.paths = newGossip(m), newRejoin(m), newPathRouter(m)
 	known, err := loadPeers(cfg.Dir)
 	if err != nil {
 		m.log.Warn("cannot read the file with the addresses of the other nodes, so the file is ignored", "error", err)
@@ -200,8 +200,8 @@ func (m *Mesh) start() error {
 	}
 	m.lastKeys = m.GossipKeys()
 	m.paths.setKeys(m.lastKeys)
-	m.spawn(m.paths.serve)
-	m.spawn(m.paths.watch)
+	m.spawn(m.paths.processInbox)
+	m.spawn(m.paths.monitorPaths)
 	m.spawn(t.readPackets)
 	m.spawn(t.guardPackets)
 	m.spawn(func(context.Context) { t.acceptStreams(streams) })

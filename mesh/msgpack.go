@@ -8,12 +8,12 @@ import (
 )
 
 var (
-	errCutShort = errors.New("a gossip message is truncated")
-	msgpack     codec.MsgpackHandle
+	errGossipTruncated = errors.New("a gossip message is truncated")
+	msgpackHandle      codec.MsgpackHandle
 )
 
-// checkMsgpack checks that b is a sequence of values without floats and extensions, and that no string reaches beyond it.
-// The decoder allocates up to 4 GiB for an extension, and reads an empty one differently from bytes and from a stream.
+// checkMsgpack checks that b is a sequence of values without floats or extensions, and that no string extends past its end. The decoder allocates up
+// to 4 GiB for an extension, and decodes an empty one differently from a byte slice than from a stream.
 func checkMsgpack(b []byte) error {
 	for len(b) > 0 {
 		var lengthBytes int
@@ -34,29 +34,29 @@ func checkMsgpack(b []byte) error {
 			return fmt.Errorf("unexpected value of msgpack type %#x", c)
 		}
 		if b = b[1:]; lengthBytes > len(b) {
-			return errCutShort
+			return errGossipTruncated
 		}
 		for _, digit := range b[:lengthBytes] {
 			skip = skip<<8 | uint64(digit)
 		}
 		if b = b[lengthBytes:]; skip > uint64(len(b)) {
-			return errCutShort
+			return errGossipTruncated
 		}
 		b = b[skip:]
 	}
 	return nil
 }
 
-// onlyMap decodes nothing but a map. For a Go map, the decoder takes the head of a string too, and then reads the string's
-// bytes as values, which checkMsgpack has not seen.
-type onlyMap struct{}
+// strictMsgpackMap decodes only a msgpack map. For a Go map, the decoder also accepts a string header, and then reads the string's bytes as values
+// that checkMsgpack has not validated.
+type strictMsgpackMap struct{}
 
-func (*onlyMap) CodecEncodeSelf(e *codec.Encoder) { e.MustEncode(struct{}{}) }
+func (*strictMsgpackMap) CodecEncodeSelf(e *codec.Encoder) { e.MustEncode(struct{}{}) }
 
-func (*onlyMap) CodecDecodeSelf(d *codec.Decoder) {
+func (*strictMsgpackMap) CodecDecodeSelf(d *codec.Decoder) {
 	var raw codec.Raw
 	d.MustDecode(&raw)
 	if isMap := raw[0]&0xf0 == 0x80 || raw[0] == 0xde || raw[0] == 0xdf; !isMap {
-		panic(errors.New("not a map")) // Decode returns it
+		panic(errors.New("not a map")) // the decoder recovers this panic, and returns it as an error
 	}
 }

@@ -77,10 +77,10 @@ func TestSearchIsShared(t *testing.T) {
 func TestPacerRestsLongerAfterSlowJobs(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
-		var p pacer
-		refuse := func() { p.try(10, time.Minute, func() { t.Error("a job ran too early") }) }
+		var p jobLimiter
+		refuse := func() { p.tryRun(10, time.Minute, func() { t.Error("a job ran too early") }) }
 		for took, rest := range map[time.Duration]time.Duration{time.Millisecond: 10 * time.Millisecond, time.Second: 10 * time.Second, time.Hour: time.Minute} {
-			p.try(10, time.Minute, func() { refuse(); time.Sleep(took) })
+			p.tryRun(10, time.Minute, func() { refuse(); time.Sleep(took) })
 			time.Sleep(rest - 1)
 			refuse()
 			if time.Sleep(time.Nanosecond); !p.ready() {
@@ -131,17 +131,17 @@ func TestGossipHoldsFarApart(t *testing.T) {
 
 func TestRelayTriesAreLimited(t *testing.T) {
 	t.Parallel()
-	var a allowance
+	var a relayRateLimiter
 	drain := func(promising bool, now int64) (sum int) {
 		for range 1000 {
-			sum += a.take(relaysAtOnce, promising, now)
+			sum += a.take(relaysTriedPerRound, promising, now)
 		}
 		return sum
 	}
-	if dead, living := drain(false, 0), drain(true, 0); dead+living != relayBurst || living < relayBurst/3 {
+	if dead, living := drain(false, 0), drain(true, 0); dead+living != relayAttemptBurst || living < relayAttemptBurst/3 {
 		t.Errorf("%d tries for dead nodes leave %d for living ones", dead, living)
 	}
-	if earned := drain(true, 10*relayCost); earned != 10 || !a.scarce(10*relayCost) || a.scarce(100*relayCost) {
+	if earned := drain(true, 10*relayRefillNanos); earned != 10 || !a.isRunningLow(10*relayRefillNanos) || a.isRunningLow(100*relayRefillNanos) {
 		t.Errorf("%d tries were earned, want 10, and all in the end", earned)
 	}
 }

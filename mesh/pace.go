@@ -9,49 +9,49 @@ import (
 	"github.com/isonomia-mesh/isonomia/internal/wait"
 )
 
-// QUIC sends until packets are lost, which fills the queue in front of a slow line. Heartbeats then wait in that queue,
-// whichever connection carries them. So transfers slow down as soon as the round trip grows, as in LEDBAT (RFC 6817).
+// QUIC speeds up until packets are lost, which fills the router's queue in front of a slow link. Heartbeats then wait in that queue, whichever
+// connection carries them. So bulk transfers slow down as soon as the round trip grows, as in LEDBAT (RFC 6817).
 const (
-	queueTarget = 25 * time.Millisecond  // the delay that transfers may add, plus an eighth of the round trip
-	roundExtra  = 20 * time.Millisecond  // a round is a round trip and this; shorter ones would measure noise
-	paceSlack   = 4 * time.Millisecond   // a sender that woke late may catch up by so much
-	paceRestart = 200 * time.Millisecond // after a pause of this and three rounds the window is out of date
-	maxRound    = 5 * time.Second
-	lanTrip     = 2 * time.Millisecond // with a shorter round trip, a queue would show at once
+	targetQueueDelay     = 25 * time.Millisecond  // the queueing delay that transfers may add, plus an eighth of the round trip
+	throttleRoundPadding = 20 * time.Millisecond  // a measuring round lasts one round trip plus this; shorter rounds would measure noise
+	maxThrottleCatchUp   = 4 * time.Millisecond   // a sender that woke up late may catch up by this much
+	throttleIdleReset    = 200 * time.Millisecond // after an idle time of this plus three rounds, the window is reset
+	maxThrottleRound     = 5 * time.Second
+	lanRoundTrip         = 2 * time.Millisecond // below this round trip, any queue would show at once
 
-	paceStep        = 1200 // bytes, about a packet
-	minPaceWindow   = 2 * paceStep
-	firstPaceWindow = 8 * paceStep
-	maxPaceSlice    = 256 << 10
+	throttleStepBytes          = 1200 // about one packet
+	minThrottleWindowBytes     = 2 * throttleStepBytes
+	initialThrottleWindowBytes = 8 * throttleStepBytes
+	maxThrottledWriteBytes     = 256 << 10
 
-	// A delay that stays while transfers rest is not theirs: the route has changed, or other traffic fills the queue.
-	// They rest by the wall clock, so that those of all nodes do so together.
-	restEvery  = 10 * time.Second
-	restRounds = 3
+	// Transfers pause periodically. A delay that persists during the pause is not theirs: the route has changed, or other traffic fills the queue.
+	// The pauses follow the wall clock, so that all nodes pause together.
+	transferPauseInterval = 10 * time.Second
+	transferPauseRounds   = 3
 )
 
-// paced reports whether a protocol carries transfers. Relayed connections compete for the line as they would over TCP.
-func (p Proto) paced() bool { return p == ProtoBlob || p == ProtoPerson }
+// isThrottled reports whether a protocol carries bulk transfers, which are rate-limited. Proxied connections compete as they would over TCP.
+func (p Proto) isThrottled() bool { return p == ProtoBlob || p == ProtoPerson }
 
-// throttle spaces the writes of the transfers on one connection: it lets a window of bytes pass in each round.
-type throttle struct {
-	mu       sync.Mutex // guards what follows
-	window   float64
-	starting bool          // the window grows fast
-	next     time.Time     // when the next slice may go
-	base     time.Duration // the round trip without our queue
-	resting  int           // rounds left
+// transferThrottle rate-limits the bulk transfers on one connection. It lets a window of bytes pass in each round of about one round trip.
+type transferThrottle struct {
+	mu        sync.Mutex // guards the fields below
+	window    float64
+	slowStart bool          // slow start: the window grows quickly
+	next      time.Time     // when the next slice may be sent
+	baseRTT   time.Duration // the round trip without the queue that our transfers cause
+	resting   int           // rounds left in the current pause
 
-	began    time.Time // of this round
-	length   time.Duration
-	received uint64        // packets, before it
-	least    time.Duration // the shortest round trip in its second half; 0: none yet
-	sent     float64
-	limited  bool // a slice had to wait
+	began       time.Time // start of the current round
+	length      time.Duration
+	received    uint64        // packets received before the current round
+	roundMinRTT time.Duration // the shortest round trip in the second half of the round; 0 if none yet
+	sent        float64
+	limited     bool // a slice had to wait in this round, so the window is the bottleneck
 }
 
-// write is s.Write at the pace that the line allows.
-func (p *throttle) write(qc *quic.Conn, s *quic.Stream, b []byte) (written int, err error) {
+// write writes b to s, no faster than the link can carry without building a queue.
+func (p *transferThrottle) write(qc *quic.Conn, s *quic.Stream, b []byte) (written int, err error) {
 	for written < len(b) && err == nil {
 		n, pause := p.reserve(time.Now(), len(b)-written, qc.ConnectionStats())
 		if pause > 0 {
@@ -63,62 +63,62 @@ func (p *throttle) write(qc *quic.Conn, s *quic.Stream, b []byte) (written int, 
 	return written, err
 }
 
-// reserve returns how many of want bytes may be sent, and after what pause.
-func (p *throttle) reserve(now time.Time, want int, stats quic.ConnectionStats) (n int, pause time.Duration) {
+// reserve returns how many of the wanted bytes may be sent, and how long to wait first.
+func (p *transferThrottle) reserve(now time.Time, want int, stats quic.ConnectionStats) (n int, pause time.Duration) {
 	rtt, minRTT := stats.LatestRTT, stats.MinRTT
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	round := min(rtt+roundExtra, maxRound)
-	if now.Sub(p.next) > paceRestart+3*round {
-		p.window, p.starting, p.base, p.resting = firstPaceWindow, true, minRTT, 0
+	round := min(rtt+throttleRoundPadding, maxThrottleRound)
+	if now.Sub(p.next) > throttleIdleReset+3*round {
+		p.window, p.slowStart, p.baseRTT, p.resting = initialThrottleWindowBytes, true, minRTT, 0
 		p.beginRound(now, round, stats.PacketsReceived)
 	}
-	p.base = min(p.base, rtt)
-	if now.Sub(p.began) >= p.length/2 && (p.least == 0 || rtt < p.least) {
-		p.least = rtt
+	p.baseRTT = min(p.baseRTT, rtt)
+	if now.Sub(p.began) >= p.length/2 && (p.roundMinRTT == 0 || rtt < p.roundMinRTT) {
+		p.roundMinRTT = rtt
 	}
 	if now.Sub(p.began) >= p.length {
-		if stats.PacketsReceived != p.received { // otherwise the round trip is an old one
+		if stats.PacketsReceived != p.received { // without new packets, the measured round trip is outdated
 			p.endRound(now, minRTT)
 		}
 		p.beginRound(now, round, stats.PacketsReceived)
 	}
 	window := p.window
 	if p.resting > 0 {
-		window = paceStep
+		window = throttleStepBytes
 	}
-	n = min(want, max(int(window/8), paceStep), maxPaceSlice)
-	pause = max(p.next.Sub(now), -paceSlack)
+	n = min(want, max(int(window/8), throttleStepBytes), maxThrottledWriteBytes)
+	pause = max(p.next.Sub(now), -maxThrottleCatchUp)
 	p.next = now.Add(pause + time.Duration(float64(round)*float64(n)/window))
 	p.sent, p.limited = p.sent+float64(n), p.limited || pause > 0
 	return n, pause
 }
 
-func (p *throttle) beginRound(now time.Time, length time.Duration, received uint64) {
+func (p *transferThrottle) beginRound(now time.Time, length time.Duration, received uint64) {
 	p.began, p.length, p.received = now, length, received
-	p.least, p.sent, p.limited = 0, 0, false
+	p.roundMinRTT, p.sent, p.limited = 0, 0, false
 }
 
-// endRound fits the window to the delay that the round has seen.
-func (p *throttle) endRound(now time.Time, minRTT time.Duration) {
-	delay, target := p.least-p.base, queueTarget+minRTT/8
+// endRound adjusts the window to the queueing delay measured in the round.
+func (p *transferThrottle) endRound(now time.Time, minRTT time.Duration) {
+	delay, target := p.roundMinRTT-p.baseRTT, targetQueueDelay+minRTT/8
 	switch {
 	case p.resting > 0:
 		p.resting--
-		p.base, p.starting = p.least, p.window < firstPaceWindow
-	case now.Truncate(restEvery).After(p.began) && p.least-minRTT > target/2:
-		p.resting = restRounds
+		p.baseRTT, p.slowStart = p.roundMinRTT, p.window < initialThrottleWindowBytes
+	case now.Truncate(transferPauseInterval).After(p.began) && p.roundMinRTT-minRTT > target/2:
+		p.resting = transferPauseRounds
 	case delay > target:
-		fits := float64(p.base+target/2+roundExtra) / float64(p.least+roundExtra)
-		p.window, p.starting = max(min(p.window, 2*p.sent)*max(fits, 0.5), minPaceWindow), false
-	case !p.limited || p.sent < p.window/2: // something else is slower
+		fits := float64(p.baseRTT+target/2+throttleRoundPadding) / float64(p.roundMinRTT+throttleRoundPadding)
+		p.window, p.slowStart = max(min(p.window, 2*p.sent)*max(fits, 0.5), minThrottleWindowBytes), false
+	case !p.limited || p.sent < p.window/2: // the window is not the bottleneck, so leave it unchanged
 	case delay > target/2:
-		p.window += paceStep
-	case p.starting && p.least < lanTrip:
+		p.window += throttleStepBytes
+	case p.slowStart && p.roundMinRTT < lanRoundTrip:
 		p.window *= 3
-	case p.starting:
+	case p.slowStart:
 		p.window += p.window / 2
 	default:
-		p.window += p.window/8 + paceStep
+		p.window += p.window/8 + throttleStepBytes
 	}
 }

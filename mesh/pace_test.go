@@ -23,7 +23,7 @@ func (l slowLine) run() (used float64, longest time.Duration) {
 		rtt time.Duration
 	}
 	type sender struct {
-		throttle
+		transferThrottle
 		wake  time.Time
 		slice int
 		acks  []ack

@@ -15,49 +15,49 @@ import (
 	"github.com/quic-go/quic-go"
 )
 
-// pass names a passage and authenticates its envelopes. Both ends derive it from their TLS session.
-type pass struct {
+// passageCredentials has the id and MAC key of a user's tunnel through a worker. Both ends derive them from their TLS session.
+type passageCredentials struct {
 	name shortID
 	key  macKey
 }
 
-func passOf(qc *quic.Conn) (p pass, err error) {
+func derivePassageCredentials(qc *quic.Conn) (p passageCredentials, err error) {
 	session := qc.ConnectionState().TLS
 	b, err := session.ExportKeyingMaterial("EXPORTER-isonomia-passage", nil, len(p.name)+len(p.key))
 	if err != nil {
 		return p, err
 	}
-	return pass{shortID(b), macKey(b[len(p.name):])}, nil
+	return passageCredentials{shortID(b), macKey(b[len(p.name):])}, nil
 }
 
-func (p pass) wrap(h hop, manager shortID, packet []byte) []byte {
+func (p passageCredentials) wrap(h envelopeHop, manager shortID, packet []byte) []byte {
 	return envelope{h, p.name, manager, packet}.seal(p.key, p.name)
 }
 
-func (p pass) unwrap(b []byte, h hop) (envelope, bool) {
+func (p passageCredentials) unwrap(b []byte, h envelopeHop) (envelope, bool) {
 	e, ok := openEnvelope(b, []macKey{p.key}, p.name)
-	return e, ok && e.hop == h && len(e.payload) <= maxCarried
+	return e, ok && e.hop == h && len(e.payload) <= maxForwardedPacketBytes
 }
 
-// passageSocket is a person's socket. What is written to a manager's virtual address goes through the worker.
+// passageSocket is the user's UDP socket for a tunnel through a worker. Packets written to a manager's virtual address are sent via the worker.
 type passageSocket struct {
-	bufferedConn
+	basicPacketConn
 	worker net.Addr
-	pass   atomic.Pointer[pass] // set before a manager is dialled
+	pass   atomic.Pointer[passageCredentials] // set before any manager is dialled
 }
 
-// bufferedConn hides the methods of a UDP socket with which quic-go would bypass ReadFrom and WriteTo.
-type bufferedConn interface {
+// basicPacketConn hides the UDP socket's methods with which quic-go would bypass ReadFrom and WriteTo.
+type basicPacketConn interface {
 	net.PacketConn
 	SetReadBuffer(bytes int) error
 	SetWriteBuffer(bytes int) error
 }
 
 func (s *passageSocket) ReadFrom(b []byte) (int, net.Addr, error) {
-	n, from, err := s.bufferedConn.ReadFrom(b)
+	n, from, err := s.basicPacketConn.ReadFrom(b)
 	if p := s.pass.Load(); err == nil && p != nil {
 		if e, ok := p.unwrap(b[:n], hopToPerson); ok {
-			return copy(b, e.payload), net.UDPAddrFromAddrPort(e.far.virtual()), nil
+			return copy(b, e.payload), net.UDPAddrFromAddrPort(e.far.virtualAddr()), nil
 		}
 	}
 	return n, from, err
@@ -66,23 +66,22 @@ func (s *passageSocket) ReadFrom(b []byte) (int, net.Addr, error) {
 func (s *passageSocket) WriteTo(b []byte, to net.Addr) (int, error) {
 	packet := b
 	if p, a := s.pass.Load(), addrPortOf(to); p != nil && isVirtual(a) {
-		packet, to = p.wrap(hopFromPerson, virtualOwner(a), b), s.worker
+		packet, to = p.wrap(hopFromPerson, nodeOfVirtualAddr(a), b), s.worker
 	}
-	_, err := s.bufferedConn.WriteTo(packet, to)
+	_, err := s.basicPacketConn.WriteTo(packet, to)
 	return len(b), err
 }
 
-var errCarriesNothing = errors.New("the node does not forward connections to managers (only workers do, and not right after they start or if they run an earlier release)")
+var errNodeDoesNotForward = errors.New("the node does not forward connections to managers (only workers do, and not right after they start or if they run an earlier release)")
 
-// openPassage asks a worker to carry packets, and returns the managers that it offers. The worker is not authenticated,
-// because nothing is entrusted to it.
+// openPassage asks a worker to forward packets, and returns the managers that it can reach. The worker sees only ciphertext, so is not authenticated.
 func (v *Visit) openPassage(ctx context.Context, udp *net.UDPConn, worker netip.AddrPort, id *Identity) (managers []shortID, err error) {
-	s := &passageSocket{bufferedConn: udp, worker: net.UDPAddrFromAddrPort(worker)}
+	s := &passageSocket{basicPacketConn: udp, worker: net.UDPAddrFromAddrPort(worker)}
 	v.tr = &quic.Transport{Conn: s}
 	if v.passage, err = v.handshake(ctx, worker, alpnPassage, id, func([]*x509.Certificate) error { return nil }); err != nil {
 		return nil, err
 	}
-	p, err := passOf(v.passage)
+	p, err := derivePassageCredentials(v.passage)
 	if err != nil {
 		return nil, err
 	}
@@ -92,7 +91,7 @@ func (v *Visit) openPassage(ctx context.Context, udp *net.UDPConn, worker netip.
 		return nil, err
 	}
 	_ = in.SetReadDeadline(time.Now().Add(helloTimeout))
-	names, err := io.ReadAll(io.LimitReader(in, maxExits*int64(len(shortID{}))))
+	names, err := io.ReadAll(io.LimitReader(in, maxManagersPerPassage*int64(len(shortID{}))))
 	for name := range slices.Chunk(names, len(shortID{})) {
 		if len(name) == len(shortID{}) {
 			managers = append(managers, shortID(name))
@@ -101,10 +100,10 @@ func (v *Visit) openPassage(ctx context.Context, udp *net.UDPConn, worker netip.
 	return managers, err
 }
 
-// callThrough connects v to the first manager that answers through a worker.
-func (v *Visit) callThrough(ctx context.Context, udp *net.UDPConn, worker netip.AddrPort, id *Identity, accept func([]*x509.Certificate) error) error {
+// connectThroughWorker connects v to the first manager that answers through the worker.
+func (v *Visit) connectThroughWorker(ctx context.Context, udp *net.UDPConn, worker netip.AddrPort, id *Identity, accept func([]*x509.Certificate) error) error {
 	var managers []shortID
-	err := diagnosed(ctx, worker, func() (err error) {
+	err := handshakeWithDiagnosis(ctx, worker, func() (err error) {
 		managers, err = v.openPassage(ctx, udp, worker, id)
 		return err
 	})
@@ -112,13 +111,13 @@ func (v *Visit) callThrough(ctx context.Context, udp *net.UDPConn, worker netip.
 	case isRevocation(err):
 		return ErrUnknownPerson
 	case errors.As(err, new(*quic.TransportError)), err == nil && len(managers) == 0:
-		return errCarriesNothing
+		return errNodeDoesNotForward
 	case err != nil:
 		return err
 	}
 	var won atomic.Bool
 	qc, err := raceEach(ctx, managers, func(ctx context.Context, manager shortID) (*quic.Conn, error) {
-		qc, err := v.handshake(ctx, manager.virtual(), alpnPerson, id, accept)
+		qc, err := v.handshake(ctx, manager.virtualAddr(), alpnPerson, id, accept)
 		if err == nil && won.Swap(true) {
 			return nil, errors.Join(context.Canceled, qc.CloseWithError(connBye, ""))
 		}

@@ -60,13 +60,13 @@ func TestPassage(t *testing.T) {
 
 	soon, cancel := context.WithTimeout(t.Context(), 300*time.Millisecond)
 	defer cancel()
-	if _, err := v.handshake(soon, shorten(other.ID()).virtual(), alpnPerson, ann, anybody); err == nil {
+	if _, err := v.handshake(soon, toShortID(other.ID()).virtualAddr(), alpnPerson, ann, anybody); err == nil {
 		t.Error("it carried to a node that is no manager")
 	}
 	if _, err := through(worker, c.config(t, "bob").Identity); !errors.Is(err, ErrUnknownPerson) {
 		t.Errorf("an unknown key: %v", err)
 	}
-	if _, err := through(other, ann); !errors.Is(err, errCarriesNothing) {
+	if _, err := through(other, ann); !errors.Is(err, errNodeDoesNotForward) {
 		t.Errorf("a node that knows no passages: %v", err)
 	}
 	revoked.Store(true)
@@ -78,11 +78,11 @@ func TestPassage(t *testing.T) {
 
 func TestPassagesAreBounded(t *testing.T) {
 	t.Parallel()
-	var all passages
+	var all passageSet
 	for person := range byte(10) {
 		for i := range byte(maxVisits + 1) {
 			want := i < maxVisits && person < maxPassages/maxVisits
-			if all.add(&passage{pass: pass{name: shortID{person, i}}, person: []byte{person}}) != want {
+			if all.add(&passage{passageCredentials: passageCredentials{name: shortID{person, i}}, person: []byte{person}}) != want {
 				t.Fatalf("passage %d of person %d: want %v", i, person, want)
 			}
 		}
@@ -90,18 +90,18 @@ func TestPassagesAreBounded(t *testing.T) {
 }
 
 func FuzzPassageTakesOnlyItsOwn(f *testing.F) {
-	own := pass{shortID{1}, macKey{2}}
+	own := passageCredentials{shortID{1}, macKey{2}}
 	authentic := own.wrap(hopFromPerson, shortID{3}, []byte("packet"))
 	f.Add(authentic)
 	f.Add(own.wrap(hopToPerson, shortID{3}, []byte("packet")))
-	f.Add(own.wrap(hopFromPerson, shortID{3}, make([]byte, maxCarried+1)))
-	f.Add(pass{name: own.name}.wrap(hopFromPerson, shortID{3}, []byte("packet")))
+	f.Add(own.wrap(hopFromPerson, shortID{3}, make([]byte, maxForwardedPacketBytes+1)))
+	f.Add(passageCredentials{name: own.name}.wrap(hopFromPerson, shortID{3}, []byte("packet")))
 	f.Fuzz(func(t *testing.T, b []byte) {
-		var all passages
-		p := &passage{pass: own, queue: make(chan envelope, 1)}
+		var all passageSet
+		p := &passage{passageCredentials: own, queue: make(chan envelope, 1)}
 		all.add(p)
 		if isEnvelope(b) {
-			all.take(b)
+			all.enqueueFromUser(b)
 		}
 		if taken := len(p.queue) == 1; taken != (string(b) == string(authentic)) {
 			t.Errorf("taken: %v", taken)

@@ -14,47 +14,47 @@ import (
 	"golang.org/x/net/ipv6"
 )
 
-// This file is the worker's end of a passage, and passage.go the person's.
+// A passage is a tunnel through which a user reaches the managers via a worker. This file is the worker's end, and passage.go is the user's.
 
 const (
-	maxPassages  = 256 // that a node carries at once; maxVisits of them for one person
-	maxExits     = 16
-	maxCarried   = 1420 // bytes of a packet: earlier releases exceed packetSize, and quic-go reads 1452 with the envelope
-	passageQueue = 128  // packets on their way to a manager; more are dropped
+	maxPassages             = 256 // open tunnels per node; one user may have maxVisits of them
+	maxManagersPerPassage   = 16
+	maxForwardedPacketBytes = 1420 // earlier releases exceed packetSize, and quic-go reads at most 1452 bytes including the envelope
+	passageQueueLength      = 128  // packets queued for a manager; further packets are dropped
 )
 
-// exit is a manager to which a passage leads.
-type exit struct {
+// passageTarget is a manager to which a worker forwards a user's packets.
+type passageTarget struct {
 	id    string
 	short shortID
 	addr  netip.AddrPort
 }
 
-// passage carries one person's packets for as long as qc lives.
+// passage is a worker's end of a tunnel. It forwards one user's packets to the managers for as long as qc is open.
 type passage struct {
-	pass
-	qc     *quic.Conn
-	person ed25519.PublicKey
-	exits  atomic.Pointer[[]exit]
-	queue  chan envelope
+	passageCredentials
+	qc      *quic.Conn
+	person  ed25519.PublicKey
+	targets atomic.Pointer[[]passageTarget]
+	queue   chan envelope
 }
 
-func (p *passage) findExit(match func(exit) bool) (exit, bool) {
-	exits := *p.exits.Load()
+func (p *passage) findTarget(match func(passageTarget) bool) (passageTarget, bool) {
+	exits := *p.targets.Load()
 	if i := slices.IndexFunc(exits, match); i >= 0 {
 		return exits[i], true
 	}
-	return exit{}, false
+	return passageTarget{}, false
 }
 
-// passages is the set of open passages.
-type passages struct {
+// passageSet is the set of a worker's open user tunnels.
+type passageSet struct {
 	mu   sync.RWMutex // guards open
 	open map[shortID]*passage
 }
 
-// add reports whether there is room for p.
-func (ps *passages) add(p *passage) bool {
+// add registers p, and returns false if a limit on open tunnels is reached.
+func (ps *passageSet) add(p *passage) bool {
 	ps.mu.Lock()
 	defer ps.mu.Unlock()
 	own := 0
@@ -73,13 +73,13 @@ func (ps *passages) add(p *passage) bool {
 	return true
 }
 
-func (ps *passages) remove(p *passage) {
+func (ps *passageSet) remove(p *passage) {
 	ps.mu.Lock()
 	defer ps.mu.Unlock()
 	delete(ps.open, p.name)
 }
 
-func (ps *passages) list() (all []*passage) {
+func (ps *passageSet) list() (all []*passage) {
 	ps.mu.RLock()
 	defer ps.mu.RUnlock()
 	for _, p := range ps.open {
@@ -88,8 +88,8 @@ func (ps *passages) list() (all []*passage) {
 	return all
 }
 
-// take queues a person's envelope if it is authentic. It never blocks.
-func (ps *passages) take(b []byte) {
+// enqueueFromUser queues a user's envelope for forwarding if its MAC is valid. It never blocks.
+func (ps *passageSet) enqueueFromUser(b []byte) {
 	ps.mu.RLock()
 	p := ps.open[shortID(b[1:])]
 	ps.mu.RUnlock()
@@ -105,7 +105,7 @@ func (ps *passages) take(b []byte) {
 	}
 }
 
-// servePassage carries a person's packets until the connection or the mesh ends.
+// servePassage forwards a user's packets to the managers until the connection or the mesh is closed.
 func (m *Mesh) servePassage(ctx context.Context, qc *quic.Conn) {
 	p, err := m.newPassage(qc)
 	if err != nil {
@@ -117,7 +117,7 @@ func (m *Mesh) servePassage(ctx context.Context, qc *quic.Conn) {
 		return
 	}
 	defer m.passages.remove(p)
-	if err := m.carry(ctx, p); err != nil {
+	if err := m.forwardToManagers(ctx, p); err != nil {
 		m.log.Debug("cannot forward a user's connection to a manager", "from", qc.RemoteAddr(), "error", err)
 	}
 	_ = qc.CloseWithError(connBye, "")
@@ -132,18 +132,18 @@ func (m *Mesh) newPassage(qc *quic.Conn) (_ *passage, err error) {
 	if err != nil {
 		return nil, err
 	}
-	exits := m.exitsTo(managers)
-	p.exits.Store(&exits)
-	p.queue = make(chan envelope, passageQueue)
-	p.pass, err = passOf(qc)
+	exits := m.passageTargets(managers)
+	p.targets.Store(&exits)
+	p.queue = make(chan envelope, passageQueueLength)
+	p.passageCredentials, err = derivePassageCredentials(qc)
 	return p, err
 }
 
-// exitsTo puts the managers first that are likely to answer.
-func (m *Mesh) exitsTo(managers []string) []exit {
-	var likely, others []exit
+// passageTargets returns the managers that have a known address, starting with those that are likely to answer.
+func (m *Mesh) passageTargets(managers []string) []passageTarget {
+	var likely, others []passageTarget
 	for _, id := range managers {
-		switch e := (exit{id, shorten(id), m.table.active(id)}); {
+		switch e := (passageTarget{id, toShortID(id), m.table.active(id)}); {
 		case !e.addr.IsValid():
 		case m.gossip.alive(id) && m.Via(id) == "":
 			likely = append(likely, e)
@@ -152,25 +152,25 @@ func (m *Mesh) exitsTo(managers []string) []exit {
 		}
 	}
 	all := slices.Concat(likely, others)
-	return all[:min(len(all), maxExits)]
+	return all[:min(len(all), maxManagersPerPassage)]
 }
 
-// carry gives the passage a socket of its own, so that a manager of any release sees an ordinary person.
-func (m *Mesh) carry(ctx context.Context, p *passage) error {
+// forwardToManagers forwards the user's packets from a dedicated socket, so that a manager of any release sees an ordinary client.
+func (m *Mesh) forwardToManagers(ctx context.Context, p *passage) error {
 	udp, err := net.ListenUDP("udp", nil)
 	if err != nil {
 		return err
 	}
 	defer udp.Close()
-	m.spawn(func(context.Context) { m.carryBack(p, udp) })
-	if err := p.announceExits(); err != nil {
+	m.spawn(func(context.Context) { m.forwardToUser(p, udp) })
+	if err := p.announceTargets(); err != nil {
 		return err
 	}
 	for {
 		select {
 		case e := <-p.queue:
-			if to, ok := p.findExit(func(x exit) bool { return x.short == e.far }); ok {
-				_, _ = udp.WriteToUDPAddrPort(e.payload, to.addr) // like the network, it reports no loss
+			if to, ok := p.findTarget(func(x passageTarget) bool { return x.short == e.far }); ok {
+				_, _ = udp.WriteToUDPAddrPort(e.payload, to.addr) // UDP is lossy anyway, so ignore errors
 			}
 		case <-p.qc.Context().Done():
 			return nil
@@ -180,13 +180,13 @@ func (m *Mesh) carry(ctx context.Context, p *passage) error {
 	}
 }
 
-func (p *passage) announceExits() error {
+func (p *passage) announceTargets() error {
 	s, err := p.qc.OpenUniStream()
 	if err != nil {
 		return err
 	}
 	var names []byte
-	for _, e := range *p.exits.Load() {
+	for _, e := range *p.targets.Load() {
 		names = append(names, e.short[:]...)
 	}
 	if _, err := s.Write(names); err != nil {
@@ -195,21 +195,21 @@ func (p *passage) announceExits() error {
 	return s.Close()
 }
 
-// carryBack sends the managers' packets to the address that QUIC has validated for the person, until udp is closed.
-func (m *Mesh) carryBack(p *passage, udp *net.UDPConn) {
-	for b := make([]byte, maxCarried); ; {
+// forwardToUser sends the managers' packets to the user's address, as validated by QUIC, until udp is closed.
+func (m *Mesh) forwardToUser(p *passage, udp *net.UDPConn) {
+	for b := make([]byte, maxForwardedPacketBytes); ; {
 		n, from, err := udp.ReadFromUDPAddrPort(b)
 		if err != nil {
 			return
 		}
-		if e, ok := p.findExit(func(x exit) bool { return x.addr == plain(from) }); ok {
-			m.writeBeside(p.qc, p.wrap(hopToPerson, e.short, b[:n]))
+		if e, ok := p.findTarget(func(x passageTarget) bool { return x.addr == plain(from) }); ok {
+			m.writeOnConnectionPath(p.qc, p.wrap(hopToPerson, e.short, b[:n]))
 		}
 	}
 }
 
-// writeBeside sends b between the two addresses of qc. The peer's firewall would drop it from another address of this machine.
-func (m *Mesh) writeBeside(qc *quic.Conn, b []byte) {
+// writeOnConnectionPath sends b from qc's local address to its remote address. The peer's firewall would drop a packet from any other source address.
+func (m *Mesh) writeOnConnectionPath(qc *quic.Conn, b []byte) {
 	udp, ok := m.udp.(*net.UDPConn)
 	if !ok {
 		_, _ = m.udp.WriteTo(b, qc.RemoteAddr())
@@ -226,7 +226,7 @@ func (m *Mesh) writeBeside(qc *quic.Conn, b []byte) {
 	_, _, _ = udp.WriteMsgUDPAddrPort(b, source, addrPortOf(qc.RemoteAddr()))
 }
 
-// recheckPassages closes the passages of revoked people, and the exits to former managers.
+// recheckPassages closes the tunnels of users whose access was revoked, and stops forwarding to nodes that are no longer managers.
 func (m *Mesh) recheckPassages() {
 	for _, p := range m.passages.list() {
 		managers, err := m.cfg.Carry(p.person)
@@ -234,7 +234,7 @@ func (m *Mesh) recheckPassages() {
 			_ = p.qc.CloseWithError(connUnauthorized, "no longer trusted")
 			continue
 		}
-		exits := slices.DeleteFunc(slices.Clone(*p.exits.Load()), func(e exit) bool { return !slices.Contains(managers, e.id) })
-		p.exits.Store(&exits)
+		exits := slices.DeleteFunc(slices.Clone(*p.targets.Load()), func(e passageTarget) bool { return !slices.Contains(managers, e.id) })
+		p.targets.Store(&exits)
 	}
 }

@@ -11,60 +11,60 @@ import (
 )
 
 const (
-	lookEvery    = 250 * time.Millisecond // at the links and the relayed paths
-	pingsPerLook = 256                    // more are not sent
+	pathCheckInterval = 250 * time.Millisecond // how often links and relayed paths are checked
+	maxPingsPerCheck  = 256                    // further pings in the same interval are not sent
 
-	leastPatience = 100 * time.Millisecond // for a pong; doubles with each round of a search
-	mostPatience  = time.Second
-	searchRounds  = 4
-	relaysAtOnce  = 3
-	failedRest    = 8 * time.Second // between rounds for a node that gossip does not see
+	minPongTimeout         = 100 * time.Millisecond // doubles with each round of a path search
+	maxPongTimeout         = time.Second
+	pathSearchRounds       = 4
+	relaysTriedPerRound    = 3
+	deadNodeSearchInterval = 8 * time.Second // pause between searches for a node that gossip considers dead
 
-	refreshEvery = 2 * time.Second // of a relayed path
-	pongLife     = 5 * time.Second // after its ping; a later pong may be a replay
-	healedStreak = 3               // pongs in a row with which a direct path wins over a relay
+	relayRefreshInterval   = 2 * time.Second // how often a relayed path is pinged
+	maxPongAge             = 5 * time.Second // measured from the ping; a later pong may be a replay
+	pongsToTrustDirectPath = 3               // consecutive pongs after which a direct path replaces a relay
 )
 
-// finding is what the pings to one node have shown. Times are those of table.now.
-type finding struct {
-	confirmed int64          // when the newest ping was sent that the current path has answered
-	rtt       time.Duration  // of that ping
-	pinged    int64          // when the last round was sent
-	lastRelay *peer          // kept while no path works
-	seen      netip.AddrPort // the node's address as a relay saw it: the outside of its NAT
-	search    *search        // under way
+// pathProbeState has the results of pinging the network paths to one node. Times come from table.now.
+type pathProbeState struct {
+	confirmed int64          // send time of the newest ping that was answered on the current path
+	rtt       time.Duration  // round trip of the newest answered ping
+	pinged    int64          // when the last round of pings was sent
+	lastRelay *peer          // remembered even while no path works
+	seen      netip.AddrPort // the node's address as a relay saw it, which is its public address behind NAT
+	search    *pathSearch    // the search in progress, if any
 }
 
-// search looks for a path that works.
-type search struct {
+// pathSearch is a running search for a working network path to one node.
+type pathSearch struct {
 	done  chan struct{}
-	found bool // valid after done
+	found bool // valid once done is closed
 }
 
-// doubt starts a search for a path to p, or returns the one under way.
-func (ps *paths) doubt(p *peer) *search {
+// startPathSearch starts a search for a working path to p, or returns the search in progress.
+func (ps *pathRouter) startPathSearch(p *peer) *pathSearch {
 	ps.mu.Lock()
 	defer ps.mu.Unlock()
 	if p.finding.search == nil {
-		s := &search{done: make(chan struct{})}
+		s := &pathSearch{done: make(chan struct{})}
 		p.finding.search = s
-		ps.m.spawn(func(ctx context.Context) { ps.search(ctx, p, s) })
+		ps.m.spawn(func(ctx context.Context) { ps.runPathSearch(ctx, p, s) })
 	}
 	return p.finding.search
 }
 
-// await searches until a path to the node works, and returns the address to dial. After each search in vain it asks giveUp.
-func (ps *paths) await(ctx context.Context, id string, giveUp func() bool) (netip.AddrPort, bool) {
+// awaitWorkingPath searches until a path to the node works, and returns the address to dial. After a failed search, giveUp may end it.
+func (ps *pathRouter) awaitWorkingPath(ctx context.Context, id string, giveUp func() bool) (netip.AddrPort, bool) {
 	p := ps.m.table.lookup(id)
 	for p != nil && ctx.Err() == nil {
-		s := ps.doubt(p)
-		if ps.current(p).relay != nil { // if the search replaces the relay, the handshake follows
-			return p.short.virtual(), true
+		s := ps.startPathSearch(p)
+		if ps.currentPath(p).relay != nil { // dial the virtual address, so that the handshake follows if the search replaces the relay
+			return p.short.virtualAddr(), true
 		}
 		select {
 		case <-s.done:
 			if s.found || giveUp() {
-				return ps.address(id), s.found
+				return ps.sendAddress(id), s.found
 			}
 		case <-ctx.Done():
 		}
@@ -72,45 +72,47 @@ func (ps *paths) await(ctx context.Context, id string, giveUp func() bool) (neti
 	return netip.AddrPort{}, false
 }
 
-func (f *finding) endSearch(found bool) {
+func (f *pathProbeState) endSearch(found bool) {
 	if s := f.search; s != nil {
 		f.search, s.found = nil, found
 		close(s.done)
 	}
 }
 
-func (ps *paths) findingOf(p *peer) finding {
+func (ps *pathRouter) probeStateOf(p *peer) pathProbeState {
 	ps.mu.RLock()
 	defer ps.mu.RUnlock()
 	return p.finding
 }
 
-// worthPinging reports whether a round of a search is sent. A node that gossip does not see is most likely dead. It
-// gets one round, and seldom, unless it may only have lost its relay.
-func (f finding) worthPinging(round int, alive bool, now int64) bool {
-	rested := f.pinged <= f.confirmed || time.Duration(now-f.pinged) >= failedRest
+// shouldPing reports whether to send the given round of a path search. A node that gossip does not see is most likely dead, so it gets only one
+// round, and rarely, unless it may just have lost its relay.
+func (f pathProbeState) shouldPing(round int, alive bool, now int64) bool {
+	rested := f.pinged <= f.confirmed || time.Duration(now-f.pinged) >= deadNodeSearchInterval
 	return alive || round == 1 && (rested || f.lastRelay != nil)
 }
 
-// patience returns how long to wait for an answer on a path with that round trip.
-func patience(rtt time.Duration) time.Duration { return min(max(rtt*5/4, leastPatience), mostPatience) }
+// pongTimeout returns how long to wait for a pong on a path with the given round trip.
+func pongTimeout(rtt time.Duration) time.Duration {
+	return min(max(rtt*5/4, minPongTimeout), maxPongTimeout)
+}
 
-// search pings in rounds until takePong ends it. The first round asks no new relay: mostly a packet was only lost.
-func (ps *paths) search(ctx context.Context, p *peer, s *search) {
+// runPathSearch pings p in rounds until handlePong ends the search. The first round tries no new relay, because usually only a packet was lost.
+func (ps *pathRouter) runPathSearch(ctx context.Context, p *peer, s *pathSearch) {
 	var untried []*peer
-	for round := range searchRounds {
-		f := ps.findingOf(p)
+	for round := range pathSearchRounds {
+		f := ps.probeStateOf(p)
 		alive := ps.m.gossip.alive(p.id)
-		if f.worthPinging(round, alive, ps.m.table.now()) && (round == 1 || f.lastRelay != nil || !ps.spent.scarce(ps.m.table.now())) {
+		if f.shouldPing(round, alive, ps.m.table.now()) && (round == 1 || f.lastRelay != nil || !ps.relayLimiter.isRunningLow(ps.m.table.now())) {
 			if round > 0 && len(untried) == 0 {
 				untried = ps.possibleRelays(p)
 			}
-			n := ps.spent.take(min(len(untried), relaysAtOnce), alive || f.lastRelay != nil, ps.m.table.now())
+			n := ps.relayLimiter.take(min(len(untried), relaysTriedPerRound), alive || f.lastRelay != nil, ps.m.table.now())
 			ps.pingRound(p, untried[:n])
 			untried = untried[n:]
 		}
 		select {
-		case <-time.After(max(patience(f.rtt), leastPatience<<round)):
+		case <-time.After(max(pongTimeout(f.rtt), minPongTimeout<<round)):
 		case <-s.done:
 			return
 		case <-ctx.Done():
@@ -119,16 +121,15 @@ func (ps *paths) search(ctx context.Context, p *peer, s *search) {
 	}
 	ps.mu.Lock()
 	defer ps.mu.Unlock()
-	if p.finding.search == s { // back to plain addresses, which a release without pings understands too
+	if p.finding.search == s { // fall back to direct addresses, which also work with releases that do not answer pings
 		delete(ps.relays, p)
 		ps.undivertLocked(p)
 		p.finding.endSearch(false)
 	}
 }
 
-// possibleRelays lists the members that may reach p: first its last relay, then those that relay for others, then
-// those with links to this node, then all that are alive.
-func (ps *paths) possibleRelays(p *peer) []*peer {
+// possibleRelays lists the members that may reach p, best first: its last relay, other nodes' relays, linked nodes, then all live nodes.
+func (ps *pathRouter) possibleRelays(p *peer) []*peer {
 	const alive, linked, busy, relaying, last = 1, 2, 3, 4, 5
 	rank := map[*peer]int{}
 	for _, id := range ps.m.table.ids() {
@@ -153,16 +154,16 @@ func (ps *paths) possibleRelays(p *peer) []*peer {
 	return list
 }
 
-func (ps *paths) memberLinks() []*link {
+func (ps *pathRouter) memberLinks() []*link {
 	return ps.m.links.list(func(l *link) bool { return l.class != person })
 }
 
 // pingRound pings p on its current path, at each of its addresses, and through the relays.
-func (ps *paths) pingRound(p *peer, relays []*peer) {
+func (ps *pathRouter) pingRound(p *peer, relays []*peer) {
 	now := ps.m.table.now()
 	ps.mu.Lock()
 	p.finding.pinged = now
-	all := []path{ps.currentLocked(p), {addr: p.finding.seen}}
+	all := []path{ps.currentPathLocked(p), {addr: p.finding.seen}}
 	ps.mu.Unlock()
 	for _, text := range ps.m.table.candidates(p.id) {
 		if a, err := netip.ParseAddrPort(text); err == nil {
@@ -179,16 +180,16 @@ func (ps *paths) pingRound(p *peer, relays []*peer) {
 	}
 }
 
-func (ps *paths) ping(p *peer, on path, msg ping) {
-	if on != (path{}) && ps.pings.Add(1) <= pingsPerLook {
-		msg.Boot, msg.To = ps.m.boot, toWire(on.addr)
-		ps.sendSealed(p, on, msg.encode())
+func (ps *pathRouter) ping(p *peer, on path, msg ping) {
+	if on != (path{}) && ps.pings.Add(1) <= maxPingsPerCheck {
+		msg.Boot, msg.To = ps.m.boot, toWireAddr(on.addr)
+		ps.sendInEnvelope(p, on, msg.encode())
 	}
 }
 
-// compare lets another path race the current one. If the current one is direct, it gets a ping of that kind.
-func (ps *paths) compare(p *peer, other path, direct pingKind) {
-	current, now := ps.current(p), ps.m.table.now()
+// racePaths pings another path and the current one, so that the faster wins. If the current path is direct, its ping has the kind direct.
+func (ps *pathRouter) racePaths(p *peer, other path, direct pingKind) {
+	current, now := ps.currentPath(p), ps.m.table.now()
 	if current == other {
 		return
 	}
@@ -199,50 +200,50 @@ func (ps *paths) compare(p *peer, other path, direct pingKind) {
 	ps.ping(p, other, ping{Kind: kindPing, Sent: now})
 }
 
-// takePing handles a ping or a pong that came from p on that path.
-func (ps *paths) takePing(p *peer, on path, payload []byte) {
+// handlePing handles a ping or pong that arrived from p on the given path.
+func (ps *pathRouter) handlePing(p *peer, on path, payload []byte) {
 	msg, ok := parsePing(payload)
 	switch {
 	case !ok:
 		return
 	case msg.Kind == kindPong:
-		ps.takePong(p, on, msg)
+		ps.handlePong(p, on, msg)
 		return
 	case msg.Kind == kindInvite && on.relay != nil:
-		ps.compare(p, on, kindInvite) // opens this node's NAT for p, and shows p the port
+		ps.racePaths(p, on, kindInvite) // the direct ping opens this node's NAT for p, and shows p the port
 	case msg.Kind == kindInvite:
-		ps.compare(p, on, kindPing)
+		ps.racePaths(p, on, kindPing)
 	}
 	msg.Kind = kindPong
 	pong := msg.encode()
-	if len(payload) >= len(pong)+clockSize { // never larger than the ping
+	if len(payload) >= len(pong)+timestampSize { // append the clock only if the ping left room, so that a pong is never larger than its ping
 		pong = appendClock(pong, time.Now())
 	}
-	ps.sendSealed(p, on, pong)
+	ps.sendInEnvelope(p, on, pong)
 }
 
-// takePong makes the path that answers a round first the current one. A direct path replaces a relay however slow it
-// is, but only after a streak of answers, so that a path that loses most packets stays unused.
-func (ps *paths) takePong(p *peer, on path, pong ping) {
+// handlePong switches to the path that answers a round of pings first. A direct path replaces a relay however slow it is, but only after several
+// consecutive answers, so that a path that loses most packets stays unused.
+func (ps *pathRouter) handlePong(p *peer, on path, pong ping) {
 	now := ps.m.table.now()
 	rtt := time.Duration(now - pong.Sent)
-	if pong.Boot != ps.m.boot || rtt < 0 || rtt > pongLife {
+	if pong.Boot != ps.m.boot || rtt < 0 || rtt > maxPongAge {
 		return
 	}
 	if on.relay == nil {
-		on.addr = pong.To.addrPort() // unlike the source address, this is authentic
+		on.addr = pong.To.addrPort() // unlike the source address, this field is authenticated
 	}
 	if on == (path{}) {
 		return
 	}
 	ps.m.hear(p, now)
 	ps.mu.Lock()
-	current, f := ps.currentLocked(p), &p.finding
+	current, f := ps.currentPathLocked(p), &p.finding
 	healing := current.relay != nil && on.relay == nil
-	unproven := healing && pong.Streak+1 < healedStreak
+	unproven := healing && pong.Streak+1 < pongsToTrustDirectPath
 	if !unproven && (healing || pong.Sent > f.confirmed) {
 		f.confirmed, f.rtt, f.lastRelay, f.seen = max(f.confirmed, pong.Sent), rtt, on.relay, pong.Seen.addrPort()
-		ps.useLocked(p, current, on)
+		ps.switchPathLocked(p, current, on)
 		f.endSearch(true)
 	}
 	ps.mu.Unlock()
@@ -251,8 +252,8 @@ func (ps *paths) takePong(p *peer, on path, pong ping) {
 	}
 }
 
-// useLocked sends all packets for p on that path, also those of its open links.
-func (ps *paths) useLocked(p *peer, old, on path) {
+// switchPathLocked routes all packets for p over the path on, including those of its open links.
+func (ps *pathRouter) switchPathLocked(p *peer, old, on path) {
 	switch {
 	case on == old:
 	case on.relay != nil:
@@ -269,24 +270,24 @@ func (ps *paths) useLocked(p *peer, old, on path) {
 		if l.peer != p {
 			continue
 		}
-		a := l.writesTo()
-		taken := func(o *link) bool { return o.peer != p && o.writesTo() == a }
+		a := l.remoteAddr()
+		taken := func(o *link) bool { return o.peer != p && o.remoteAddr() == a }
 		if a != on.addr && !isVirtual(a) && !slices.ContainsFunc(links, taken) {
 			ps.diverted[a] = p
 		}
 	}
 }
 
-func (ps *paths) undivertLocked(p *peer) {
+func (ps *pathRouter) undivertLocked(p *peer) {
 	maps.DeleteFunc(ps.diverted, func(_ netip.AddrPort, o *peer) bool { return o == p })
 }
 
-// writesTo returns where QUIC addresses the link's packets now. The side that accepted a link follows the other.
-func (l *link) writesTo() netip.AddrPort { return addrPortOf(l.qc.RemoteAddr()) }
+// remoteAddr returns the address to which QUIC currently sends the link's packets. On the accepting side, it changes when the peer's address does.
+func (l *link) remoteAddr() netip.AddrPort { return addrPortOf(l.qc.RemoteAddr()) }
 
-// watch doubts the paths of silent links, and refreshes relayed paths, until ctx ends.
-func (ps *paths) watch(ctx context.Context) {
-	t := time.NewTicker(lookEvery)
+// monitorPaths starts a path search for links that get no answers, and refreshes relayed paths, until ctx ends.
+func (ps *pathRouter) monitorPaths(ctx context.Context) {
+	t := time.NewTicker(pathCheckInterval)
 	defer t.Stop()
 	for {
 		select {
@@ -298,37 +299,37 @@ func (ps *paths) watch(ctx context.Context) {
 		now := ps.m.table.now()
 		for _, l := range ps.memberLinks() {
 			s := l.qc.ConnectionStats()
-			l.silent.Store(l.traffic.unanswered(s.PacketsSent, s.PacketsReceived))
+			l.silent.Store(l.traffic.isUnanswered(s.PacketsSent, s.PacketsReceived))
 			if l.silent.Load() {
-				ps.doubt(l.peer)
+				ps.startPathSearch(l.peer)
 			} else {
-				l.remeasure(s)
+				l.refreshStaleRTT(s)
 			}
 		}
-		if p := ps.stalest(now); p != nil {
-			ps.doubt(p)
+		if p := ps.mostOverdueRelayedPeer(now); p != nil {
+			ps.startPathSearch(p)
 		}
 	}
 }
 
-// traffic holds a link's packet counts at the last look that found a new packet from the peer.
-type traffic struct{ sent, received uint64 }
+// packetCounts has a link's packet counters at the last check that found a new packet from the peer.
+type packetCounts struct{ sent, received uint64 }
 
-// unanswered reports whether the link sends and gets nothing back. Two packets prove nothing: they may be an
-// acknowledgement and a keep-alive that is on its way. QUIC soon repeats what needs an answer.
-func (t *traffic) unanswered(sent, received uint64) bool {
+// isUnanswered reports whether the link keeps sending without receiving anything. Two packets prove nothing, as they may be an acknowledgement and a
+// keep-alive in flight. QUIC soon retransmits any packet that needs an answer.
+func (t *packetCounts) isUnanswered(sent, received uint64) bool {
 	if received != t.received {
-		*t = traffic{sent, received}
+		*t = packetCounts{sent, received}
 	}
 	return sent-t.sent > 2
 }
 
-// stalest returns the relayed node that is longest due for a round of pings, or nil. The round keeps the NAT mappings
-// on the path alive, and finds a direct path. With one node per look, the cost does not grow with the cluster.
-func (ps *paths) stalest(now int64) (stalest *peer) {
+// mostOverdueRelayedPeer returns the relayed node whose refresh pings are most overdue, or nil. The pings keep NAT mappings alive, and may find a
+// direct path. With one node per check, the cost does not grow with the cluster.
+func (ps *pathRouter) mostOverdueRelayedPeer(now int64) (stalest *peer) {
 	ps.mu.RLock()
 	defer ps.mu.RUnlock()
-	oldest := now - int64(refreshEvery)
+	oldest := now - int64(relayRefreshInterval)
 	for p := range ps.relays {
 		if f := p.finding; f.search == nil && f.pinged < oldest {
 			stalest, oldest = p, f.pinged

@@ -150,10 +150,10 @@ func TestRelayOnRealSockets(t *testing.T) {
 	await(t, "relayed packets", func() error {
 		a.paths.mu.Lock()
 		p.finding.pinged = a.table.now()
-		a.paths.useLocked(p, path{}, path{relay: a.table.get(r.ID())})
+		a.paths.switchPathLocked(p, path{}, path{relay: a.table.get(r.ID())})
 		a.paths.mu.Unlock()
-		if talk(); !isVirtual(l.writesTo()) {
-			return fmt.Errorf("they come from %v", l.writesTo())
+		if talk(); !isVirtual(l.remoteAddr()) {
+			return fmt.Errorf("they come from %v", l.remoteAddr())
 		}
 		return nil
 	})
@@ -176,7 +176,7 @@ func TestImpatientCallersGetALink(t *testing.T) {
 }
 
 // idlePaths returns the paths of a mesh that has no socket and knows two members.
-func idlePaths(t *testing.T) (ps *paths, a, b *peer) {
+func idlePaths(t *testing.T) (ps *pathRouter, a, b *peer) {
 	m, err := prepare(newTestCluster(t).config(t, "m"))
 	testkit.Check(t, err)
 	t.Cleanup(m.cancel)
@@ -191,7 +191,7 @@ func TestRelayServesMembersOnly(t *testing.T) {
 	ps.m.table.forget(removed.id)
 	queued := func(key string, from, to *peer, receiver shortID) bool {
 		before := len(ps.inbox)
-		ps.unwrap(envelope{hopToRelay, from.short, to.short, []byte("@")}.seal(deriveMACKey([]byte(key)), receiver), &net.UDPAddr{})
+		ps.receiveEnvelope(envelope{hopToRelay, from.short, to.short, []byte("@")}.seal(deriveMACKey([]byte(key)), receiver), &net.UDPAddr{})
 		return len(ps.inbox) > before
 	}
 	for name, taken := range map[string]bool{
@@ -221,7 +221,7 @@ func TestOnlyAFreshPongChangesThePath(t *testing.T) {
 		via  string
 	}{{ping{Boot: boot{1}, Sent: now}, ""}, {ping{Boot: ps.m.boot, Sent: now / 2}, ""}, {ping{Boot: ps.m.boot, Sent: now * 2}, ""},
 		{ping{Boot: ps.m.boot, Sent: now}, relay.id}} {
-		if ps.takePong(p, path{relay: relay}, c.pong); ps.m.Via(p.id) != c.via {
+		if ps.handlePong(p, path{relay: relay}, c.pong); ps.m.Via(p.id) != c.via {
 			t.Errorf("pong %d: via %q, want %q", i, ps.m.Via(p.id), c.via)
 		}
 	}
@@ -229,11 +229,11 @@ func TestOnlyAFreshPongChangesThePath(t *testing.T) {
 
 func TestDeadNodeIsSeldomPinged(t *testing.T) {
 	t.Parallel()
-	var f finding
+	var f pathProbeState
 	rounds := 0
-	for now := time.Second; now <= 10*failedRest; now += time.Second {
-		for round := range searchRounds {
-			if f.worthPinging(round, false, int64(now)) {
+	for now := time.Second; now <= 10*deadNodeSearchInterval; now += time.Second {
+		for round := range pathSearchRounds {
+			if f.shouldPing(round, false, int64(now)) {
 				f.pinged = int64(now)
 				rounds++
 			}
@@ -247,16 +247,16 @@ func TestDeadNodeIsSeldomPinged(t *testing.T) {
 func TestMissingRouteIsLossOnlyForOpenLinks(t *testing.T) {
 	t.Parallel()
 	noRoute := writeError(os.NewSyscallError("sendmsg", syscall.ENETUNREACH))
-	if err := unlessLoss([]byte{0x40}, noRoute); err != nil {
+	if err := ignoreTransientSendError([]byte{0x40}, noRoute); err != nil {
 		t.Errorf("an open link sees %v", err)
 	}
-	if unlessLoss([]byte{0xc0}, noRoute) == nil || unlessLoss([]byte{0x40}, net.ErrClosed) == nil {
+	if ignoreTransientSendError([]byte{0xc0}, noRoute) == nil || ignoreTransientSendError([]byte{0x40}, net.ErrClosed) == nil {
 		t.Error("the error of a handshake or of a closed socket is hidden")
 	}
 }
 
 func FuzzEnvelope(f *testing.F) {
-	f.Add(ping{Kind: kindInvite, Sent: 7, To: toWire(netip.MustParseAddrPort(blackholeAddr))}.encode(), uint(20))
+	f.Add(ping{Kind: kindInvite, Sent: 7, To: toWireAddr(netip.MustParseAddrPort(blackholeAddr))}.encode(), uint(20))
 	f.Add([]byte{byte(hopDirect)}, uint(3))
 	keys, self := []macKey{{1}}, shortID{2}
 	f.Fuzz(func(t *testing.T, data []byte, flip uint) {

@@ -70,7 +70,7 @@ type Visit struct {
 	tr       *quic.Transport
 	qc       *quic.Conn
 	passage  *quic.Conn // to the worker that carries qc, if one does
-	throttle *throttle
+	throttle *transferThrottle
 	// Chain is the certificate chain that the member presented.
 	Chain []*x509.Certificate
 }
@@ -112,7 +112,7 @@ func CallVia(ctx context.Context, endpoints []Endpoint, id *Identity, accept fun
 	v, err := raceEach(ctx, endpoints, func(ctx context.Context, at Endpoint) (*Visit, error) {
 		ips, err := resolve(ctx, at.Address)
 		if err != nil {
-			return nil, explainReach(at.Address, err, time.Now())
+			return nil, explainUnreachable(at.Address, err, time.Now())
 		}
 		return raceEach(ctx, ips, func(ctx context.Context, ip netip.AddrPort) (*Visit, error) {
 			v, err := callIP(ctx, ip, at.Carried, id, inTurn)
@@ -140,11 +140,11 @@ func callIP(ctx context.Context, to netip.AddrPort, carried bool, id *Identity, 
 	if err != nil {
 		return nil, fmt.Errorf("open socket: %w", err)
 	}
-	v := &Visit{udp: udp, tr: &quic.Transport{Conn: udp}, throttle: new(throttle)}
+	v := &Visit{udp: udp, tr: &quic.Transport{Conn: udp}, throttle: new(transferThrottle)}
 	if carried {
-		err = v.callThrough(ctx, udp, to, id, accept)
+		err = v.connectThroughWorker(ctx, udp, to, id, accept)
 	} else {
-		err = diagnosed(ctx, to, func() (err error) {
+		err = handshakeWithDiagnosis(ctx, to, func() (err error) {
 			v.qc, err = v.handshake(ctx, to, alpnPerson, id, accept)
 			return err
 		})
@@ -203,7 +203,7 @@ func (v *Visit) Close() error {
 type visitConn struct {
 	*quic.Stream
 	qc       *quic.Conn
-	throttle *throttle
+	throttle *transferThrottle
 }
 
 func (c visitConn) Read(b []byte) (int, error) {

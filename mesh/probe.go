@@ -39,7 +39,7 @@ func (l *link) probe(ctx context.Context) error {
 	stop := context.AfterFunc(ctx, func() { _ = c.SetDeadline(time.Unix(1, 0)) })
 	defer stop()
 	var sent [nonceSize]byte
-	var back [nonceSize + clockSize]byte
+	var back [nonceSize + timestampSize]byte
 	_, _ = rand.Read(sent[:]) // never fails (crypto/rand)
 	began, n := time.Now(), 0
 	if _, err = c.Write(sent[:]); err == nil {
@@ -54,7 +54,7 @@ func (l *link) probe(ctx context.Context) error {
 	if [nonceSize]byte(back[:]) != sent {
 		return errors.New("wrong answer")
 	}
-	l.m.gossip.record(l.id, newSample(time.Now(), time.Since(began), back[nonceSize:n]))
+	l.m.gossip.recordSample(l.id, newSample(time.Now(), time.Since(began), back[nonceSize:n]))
 	return nil
 }
 

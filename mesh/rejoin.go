@@ -62,7 +62,7 @@ type rejoin struct {
 	slots chan struct{} // one per try under way
 	begun time.Time     // when the last try began; used only by run's goroutine
 
-	exchanges pacer
+	exchanges jobLimiter
 }
 
 func newRejoin(m *Mesh) *rejoin {
@@ -258,7 +258,7 @@ func (r *rejoin) meet(ctx context.Context, id string) error {
 	for ; ctx.Err() == nil && !r.m.gossip.alive(id); wait.For(ctx, rejoinGap) {
 		var found int
 		var err error
-		if r.exchanges.try(exchangeRest, rejoinDial/2, func() { found, err = r.exchange(id) }) {
+		if r.exchanges.tryRun(exchangeRest, rejoinDial/2, func() { found, err = r.exchange(id) }) {
 			if found > 1 {
 				r.m.spawn(func(ctx context.Context) { r.followUp(ctx, id) })
 			}

@@ -20,7 +20,7 @@ func TestGaugeNoticesAStuckRoundTrip(t *testing.T) {
 		"silent peer":   {quic.ConnectionStats{LatestRTT: 1, PacketsSent: 40}, false},
 		"stuck":         {quic.ConnectionStats{LatestRTT: 1, PacketsSent: 40, PacketsReceived: 40}, true},
 	} {
-		if g := (&gauge{at: quic.ConnectionStats{LatestRTT: 1}}); g.stuck(c.now) != c.want {
+		if g := (&staleRTTDetector{at: quic.ConnectionStats{LatestRTT: 1}}); g.isStale(c.now) != c.want {
 			t.Errorf("%s: stuck is not %v", name, c.want)
 		}
 	}
@@ -36,7 +36,7 @@ func TestTrickleMeasuresTheRoundTrip(t *testing.T) {
 	testkit.Check(t, err)
 	n.change(func() { n.delay = oneWay })
 	for range 3 { // an acknowledgement from before the change ends a trickle early
-		l.trickle(t.Context(), l.qc.ConnectionStats().LatestRTT)
+		l.trickleUntilRTTChanges(t.Context(), l.qc.ConnectionStats().LatestRTT)
 	}
 	if rtt := l.qc.ConnectionStats().LatestRTT; rtt < oneWay {
 		t.Errorf("the round trip is still %v", rtt)

@@ -6,17 +6,17 @@ import (
 )
 
 const (
-	clockSize    = 8                      // bytes of a clock reading on the wire
-	sampleKept   = 5 * time.Second        // for so long a sample is not replaced by a slower one, which is less exact
-	sampleRounds = 8                      // of gossip's probes over all nodes; an older sample is not used
-	clockJumped  = 100 * time.Millisecond // between our wall clock and our monotonic clock: it was set, or the machine slept
+	timestampSize       = 8                      // size of a timestamp on the wire
+	fastSampleRetention = 5 * time.Second        // for this long, a sample is not replaced by a slower and so less exact one
+	maxSampleAgeRounds  = 8                      // in rounds of gossip probes over all nodes; an older sample is not used
+	clockJumpThreshold  = 100 * time.Millisecond // a larger drift between wall clock and monotonic clock means that the clock was set, or the machine slept
 )
 
-// Sample is what the answer to a probe showed about a node.
+// Sample is the round-trip time and clock offset of a node, as measured by one probe.
 type Sample struct {
 	RTT       time.Duration
-	Offset    time.Duration // its clock minus ours, exact to half of RTT
-	HasOffset bool          // false if the node's release does not tell its time
+	Offset    time.Duration // the node's clock minus ours, accurate to half of RTT
+	HasOffset bool          // false if the node's release does not send its time
 
 	at time.Time
 }
@@ -25,41 +25,41 @@ func appendClock(b []byte, now time.Time) []byte {
 	return binary.BigEndian.AppendUint64(b, uint64(now.UnixMicro()))
 }
 
-// newSample evaluates an answer that arrived now. It assumes that the peer read its clock halfway through the round trip.
+// newSample builds a Sample from a probe response that arrived at now. It assumes that the peer read its clock halfway through the round trip.
 func newSample(now time.Time, rtt time.Duration, clock []byte) Sample {
 	s := Sample{RTT: rtt, at: now}
-	if len(clock) >= clockSize {
+	if len(clock) >= timestampSize {
 		theirs := time.UnixMicro(int64(binary.BigEndian.Uint64(clock)))
 		s.Offset, s.HasOffset = theirs.Sub(now.Add(-rtt/2)), true
 	}
 	return s
 }
 
-// holds reports whether our clock has run evenly since the sample was taken.
-func (s Sample) holds(now time.Time) bool {
-	return (now.Round(0).Sub(s.at) - now.Sub(s.at)).Abs() < clockJumped
+// isClockSteady reports whether the local wall clock has not jumped since the sample was taken.
+func (s Sample) isClockSteady(now time.Time) bool {
+	return (now.Round(0).Sub(s.at) - now.Sub(s.at)).Abs() < clockJumpThreshold
 }
 
-func (s Sample) replaces(old Sample) bool {
-	return s.RTT <= old.RTT || s.at.Sub(old.at) > sampleKept || !old.holds(s.at)
+func (s Sample) shouldReplace(old Sample) bool {
+	return s.RTT <= old.RTT || s.at.Sub(old.at) > fastSampleRetention || !old.isClockSteady(s.at)
 }
 
-func (g *gossip) record(id string, s Sample) {
+func (g *gossip) recordSample(id string, s Sample) {
 	g.mu.Lock()
 	defer g.mu.Unlock()
-	if s.replaces(g.samples[id]) {
+	if s.shouldReplace(g.samples[id]) {
 		g.samples[id] = s
 	}
 }
 
-// Sample returns the round trip to a node and the offset of its clock. It sends nothing: gossip's probes, which reach
-// each node in turn, and Probe take the samples. There is none of this node itself, nor of one that does not answer.
+// Sample returns the round trip to a node and the offset of its clock. It sends nothing: the samples come from Probe and from gossip's probes, which
+// reach each node in turn. There is no sample for this node itself, or for a node that does not answer.
 func (m *Mesh) Sample(id string) (Sample, bool) {
 	m.gossip.mu.Lock()
 	s, ok := m.gossip.samples[id]
 	round := time.Duration(len(m.gossip.status)) * probeInterval
 	m.gossip.mu.Unlock()
-	if !ok || time.Since(s.at) > sampleRounds*round || !s.holds(time.Now()) || m.Status(id) != StatusAlive {
+	if !ok || time.Since(s.at) > maxSampleAgeRounds*round || !s.isClockSteady(time.Now()) || m.Status(id) != StatusAlive {
 		return Sample{}, false
 	}
 	return s, true

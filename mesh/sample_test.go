@@ -14,16 +14,16 @@ func TestSample(t *testing.T) {
 			t.Errorf("a clock that is off by %v: %+v", offset, s)
 		}
 	}
-	for size := range clockSize {
+	for size := range timestampSize {
 		if s := newSample(now, rtt, make([]byte, size)); s.HasOffset || s.RTT != rtt {
 			t.Errorf("an answer of %d bytes: %+v", size, s)
 		}
 	}
 	old := newSample(now, rtt, nil)
-	if newSample(now.Add(time.Second), 2*rtt, nil).replaces(old) {
+	if newSample(now.Add(time.Second), 2*rtt, nil).shouldReplace(old) {
 		t.Error("one slow answer replaces a recent sample")
 	}
-	if !newSample(now.Add(time.Minute), 2*rtt, nil).replaces(old) || !newSample(now, rtt/2, nil).replaces(old) {
+	if !newSample(now.Add(time.Minute), 2*rtt, nil).shouldReplace(old) || !newSample(now, rtt/2, nil).shouldReplace(old) {
 		t.Error("an outdated sample stays")
 	}
 }

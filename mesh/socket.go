@@ -10,11 +10,11 @@ import (
 	"golang.org/x/net/ipv4"
 )
 
-// virtualNet holds an address for each node, which means "by whatever path leads there now". It is IPv6's discard
-// prefix, so no machine has such an address.
+// virtualNet contains one placeholder address for each node, which means "use the node's current path". It is IPv6's discard prefix, so no real
+// machine has such an address.
 var virtualNet = netip.MustParsePrefix("100::/64")
 
-func (s shortID) virtual() netip.AddrPort {
+func (s shortID) virtualAddr() netip.AddrPort {
 	ip := virtualNet.Addr().As16()
 	copy(ip[len(ip)-len(s):], s[:])
 	return netip.AddrPortFrom(netip.AddrFrom16(ip), fakePort)
@@ -22,7 +22,7 @@ func (s shortID) virtual() netip.AddrPort {
 
 func isVirtual(a netip.AddrPort) bool { return virtualNet.Contains(a.Addr()) }
 
-func virtualOwner(a netip.AddrPort) shortID {
+func nodeOfVirtualAddr(a netip.AddrPort) shortID {
 	ip := a.Addr().As16()
 	return shortID(ip[len(ip)-len(shortID{}):])
 }
@@ -32,46 +32,46 @@ func addrPortOf(a net.Addr) netip.AddrPort {
 	return plain(u.AddrPort())
 }
 
-// established reports whether the packet belongs to a QUIC connection that is past its handshake.
-func established(packet []byte) bool { return len(packet) > 0 && packet[0]&0xc0 == 0x40 }
+// isPastHandshake reports whether the packet belongs to a QUIC connection that has completed its handshake.
+func isPastHandshake(packet []byte) bool { return len(packet) > 0 && packet[0]&0xc0 == 0x40 }
 
-// socket lies between QUIC and the network. It sends each packet on its node's path, and unwraps relayed packets. So
-// a link outlives a change of path.
-type socket struct {
+// routingSocket sits between QUIC and the UDP socket. It sends each packet on its node's current path, and unwraps relayed packets, so that a
+// connection survives a change of path.
+type routingSocket struct {
 	net.PacketConn
-	paths *paths
+	paths *pathRouter
 }
 
-func newSocket(c net.PacketConn, ps *paths) net.PacketConn {
-	s := socket{c, ps}
+func newSocket(c net.PacketConn, ps *pathRouter) net.PacketConn {
+	s := routingSocket{c, ps}
 	if udp, ok := c.(*net.UDPConn); ok {
 		return &batchSocket{s, udp, ipv4.NewPacketConn(udp)}
 	}
 	return &s
 }
 
-// ReadFrom returns an empty packet, which QUIC ignores, in place of one that is not for QUIC or gossip.
-func (s *socket) ReadFrom(b []byte) (int, net.Addr, error) {
+// ReadFrom reads the next packet. For a packet that is not meant for QUIC or gossip, it returns an empty packet, which QUIC ignores.
+func (s *routingSocket) ReadFrom(b []byte) (int, net.Addr, error) {
 	n, from, err := s.PacketConn.ReadFrom(b)
 	if err == nil && isEnvelope(b[:n]) {
-		n, from = s.paths.unwrap(b[:n], from)
+		n, from = s.paths.receiveEnvelope(b[:n], from)
 	}
 	return n, from, err
 }
 
-func (s *socket) WriteTo(b []byte, to net.Addr) (int, error) {
-	if p, ok := s.paths.divert(b, addrPortOf(to)); ok {
+func (s *routingSocket) WriteTo(b []byte, to net.Addr) (int, error) {
+	if p, ok := s.paths.shouldDivert(b, addrPortOf(to)); ok {
 		s.paths.send(p, b)
 		return len(b), nil
 	}
 	_, err := s.PacketConn.WriteTo(b, to)
-	return len(b), unlessLoss(b, err)
+	return len(b), ignoreTransientSendError(b, err)
 }
 
-// unlessLoss hides from an open link that a route is missing or a local firewall drops its packet. quic-go would close
-// the link, although the route may return or another path may work.
-func unlessLoss(packet []byte, err error) error {
-	if err == nil || !established(packet) {
+// ignoreTransientSendError hides a missing route or a local firewall drop from an established connection. quic-go would close the connection,
+// although the route may return or another path may work.
+func ignoreTransientSendError(packet []byte, err error) error {
+	if err == nil || !isPastHandshake(packet) {
 		return err
 	}
 	// EINVAL and EACCES come from routes of the types blackhole and prohibit.
@@ -86,16 +86,16 @@ func unlessLoss(packet []byte, err error) error {
 
 // batchSocket adds the methods with which quic-go moves many packets in one system call.
 type batchSocket struct {
-	socket
+	routingSocket
 	udp   *net.UDPConn
-	batch *ipv4.PacketConn // reads IPv6 too
+	batch *ipv4.PacketConn // despite its type, it also reads IPv6
 }
 
 func (s *batchSocket) SyscallConn() (syscall.RawConn, error) { return s.udp.SyscallConn() }
 func (s *batchSocket) SetReadBuffer(n int) error             { return s.udp.SetReadBuffer(n) }
 func (s *batchSocket) SetWriteBuffer(n int) error            { return s.udp.SetWriteBuffer(n) }
 
-// ReadMsgUDP completes quic.OOBCapablePacketConn. quic-go reads with ReadBatch.
+// ReadMsgUDP exists only to implement quic.OOBCapablePacketConn. quic-go reads with ReadBatch.
 func (s *batchSocket) ReadMsgUDP(b, _ []byte) (n, oobn, flags int, from *net.UDPAddr, err error) {
 	n, addr, err := s.ReadFrom(b)
 	from, _ = addr.(*net.UDPAddr)
@@ -107,7 +107,7 @@ func (s *batchSocket) ReadBatch(msgs []ipv4.Message, flags int) (int, error) {
 	for i := range n {
 		msg := &msgs[i]
 		if b := msg.Buffers[0][:msg.N]; isEnvelope(b) {
-			msg.N, msg.Addr = s.paths.unwrap(b, msg.Addr)
+			msg.N, msg.Addr = s.paths.receiveEnvelope(b, msg.Addr)
 			msg.NN = 0 // the control messages describe the last hop only
 		}
 	}
@@ -115,10 +115,10 @@ func (s *batchSocket) ReadBatch(msgs []ipv4.Message, flags int) (int, error) {
 }
 
 func (s *batchSocket) WriteMsgUDP(b, oob []byte, to *net.UDPAddr) (n, oobn int, err error) {
-	if p, ok := s.paths.divert(b, plain(to.AddrPort())); ok {
+	if p, ok := s.paths.shouldDivert(b, plain(to.AddrPort())); ok {
 		var size int
-		size, oob = segmentation(oob, len(b)) // the other control messages belong to the old path
-		direct := s.paths.current(p).addr
+		size, oob = segmentSize(oob, len(b)) // drop the other control messages, which belong to the old path
+		direct := s.paths.currentPath(p).addr
 		if !direct.IsValid() {
 			for packet := range slices.Chunk(b, size) {
 				s.paths.send(p, packet)
@@ -128,5 +128,5 @@ func (s *batchSocket) WriteMsgUDP(b, oob []byte, to *net.UDPAddr) (n, oobn int, 
 		to = net.UDPAddrFromAddrPort(direct)
 	}
 	_, _, err = s.udp.WriteMsgUDP(b, oob, to)
-	return len(b), len(oob), unlessLoss(b, err)
+	return len(b), len(oob), ignoreTransientSendError(b, err)
 }

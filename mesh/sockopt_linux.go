@@ -12,22 +12,22 @@ import (
 func preferStableSource(c *net.UDPConn) {
 	const addrPreferences, preferPublic = 72, 2 // IPV6_ADDR_PREFERENCES, IPV6_PREFER_SRC_PUBLIC
 	if raw, err := c.SyscallConn(); err == nil {
-		_ = raw.Control(func(fd uintptr) { // an IPv4 socket refuses
+		_ = raw.Control(func(fd uintptr) { // fails harmlessly on an IPv4 socket
 			_ = syscall.SetsockoptInt(int(fd), syscall.IPPROTO_IPV6, addrPreferences, preferPublic)
 		})
 	}
 }
 
-// reportUnreachable has the kernel report "host unreachable" too.
-func reportUnreachable(_, _ string, raw syscall.RawConn) error {
+// enableICMPErrors makes the kernel also report "host unreachable" errors on the socket.
+func enableICMPErrors(_, _ string, raw syscall.RawConn) error {
 	return raw.Control(func(fd uintptr) {
 		_ = syscall.SetsockoptInt(int(fd), syscall.IPPROTO_IP, syscall.IP_RECVERR, 1)
 		_ = syscall.SetsockoptInt(int(fd), syscall.IPPROTO_IPV6, syscall.IPV6_RECVERR, 1)
 	})
 }
 
-// segmentation returns the size of the packets in a write of total bytes, and the control message that says so, if any.
-func segmentation(oob []byte, total int) (size int, msg []byte) {
+// segmentSize returns the size of each packet in a batched (UDP GSO) write of total bytes, and the control message that sets that size, if any.
+func segmentSize(oob []byte, total int) (size int, msg []byte) {
 	for len(oob) > 0 {
 		h, data, rest, err := unix.ParseOneSocketControlMessage(oob)
 		if err != nil {
@@ -41,11 +41,11 @@ func segmentation(oob []byte, total int) (size int, msg []byte) {
 	return total, nil
 }
 
-// unfragmented is reportUnreachable for a socket that sends as QUIC's does.
-func unfragmented(network, address string, raw syscall.RawConn) error {
-	_ = raw.Control(func(fd uintptr) { // an error recurs below
+// disableFragmentation forbids IP fragmentation on a socket, as QUIC does, and also calls enableICMPErrors.
+func disableFragmentation(network, address string, raw syscall.RawConn) error {
+	_ = raw.Control(func(fd uintptr) { // any error is returned by the second Control call below
 		_ = syscall.SetsockoptInt(int(fd), syscall.IPPROTO_IP, syscall.IP_MTU_DISCOVER, syscall.IP_PMTUDISC_PROBE)
 		_ = syscall.SetsockoptInt(int(fd), syscall.IPPROTO_IPV6, syscall.IPV6_MTU_DISCOVER, syscall.IPV6_PMTUDISC_PROBE)
 	})
-	return reportUnreachable(network, address, raw)
+	return enableICMPErrors(network, address, raw)
 }

@@ -7,12 +7,12 @@ import (
 	"syscall"
 )
 
-// Other systems lack these options. They only run logins, which work without them.
+// Other operating systems lack these socket options. They run only the client, which works without them.
 
 func preferStableSource(*net.UDPConn) {}
 
-func reportUnreachable(_, _ string, _ syscall.RawConn) error { return nil }
+func enableICMPErrors(_, _ string, _ syscall.RawConn) error { return nil }
 
-func segmentation(_ []byte, total int) (size int, msg []byte) { return total, nil }
+func segmentSize(_ []byte, total int) (size int, msg []byte) { return total, nil }
 
-func unfragmented(_, _ string, _ syscall.RawConn) error { return nil }
+func disableFragmentation(_, _ string, _ syscall.RawConn) error { return nil }

@@ -18,44 +18,44 @@ import (
 )
 
 const (
-	surveyTries = 10 // so that loss is not taken for a firewall
-	surveyPause = 200 * time.Millisecond
-	smallPacket = 64 // bytes; QUIC resets only packets that are larger than its answer
+	surveyTries         = 10 // enough that packet loss is not mistaken for a firewall
+	surveyRetryInterval = 200 * time.Millisecond
+	smallProbeBytes     = 64 // QUIC answers with a reset only if the packet is larger than the reset
 )
 
-// Surveyor tests the way to nodes from sockets of its own. The zero value is a stranger, who learns no clock.
+// Surveyor tests the network path to nodes, using its own sockets. The zero value acts as a non-member, and so cannot read a node's clock.
 type Surveyor struct {
-	ID        string // of a member
+	ID        string // id of a cluster member
 	GossipKey []byte
 }
 
-// Way is what a Surveyor found. Sizes are those of IP packets.
+// Way describes the network path to a node, as measured by a Surveyor. Sizes are IP packet sizes.
 type Way struct {
 	Sample
 	To netip.AddrPort
-	// MTU is the largest size that was tried and arrived; 0 if nothing was answered.
+	// MTU is the largest tested packet size that arrived, or 0 if nothing was answered.
 	MTU int
-	// DirectMTU and RelayMTU are what the node's own packets need, and relayed ones.
+	// DirectMTU and RelayMTU are the packet sizes that direct and relayed mesh traffic need.
 	DirectMTU, RelayMTU int
-	// ID and Cert are as the node presented them, unverified. They are missing if packets of DirectMTU do not pass both ways.
+	// ID and Cert are what the node presented, unverified. They are empty if packets of size DirectMTU do not get through in both directions.
 	ID   string
 	Cert *x509.Certificate
 }
 
-// ErrNoNode means that another program answers at an address.
+// ErrNoNode means that the program that answers at an address is not an Isonomia node.
 var ErrNoNode = errors.New("the program that answers is not an Isonomia node")
 
-// Survey tests the way to HOST:PORT. A small MTU is no error. See Hint for errors other than ErrNoNode.
+// Survey tests the network path to HOST:PORT. A small MTU is not an error. Use Hint to explain errors other than ErrNoNode.
 func (s Surveyor) Survey(ctx context.Context, addr string) (Way, error) {
 	to, err := firstToAnswer(ctx, addr)
 	if err != nil {
-		return Way{}, explainReach(addr, err, time.Now())
+		return Way{}, explainUnreachable(addr, err, time.Now())
 	}
 	w := measureMTU(ctx, to)
 	if w.MTU < w.DirectMTU {
 		return w, ctx.Err()
 	}
-	if _, w.RTT, err = versionQuery().ask(ctx, to); err != nil {
+	if _, w.RTT, err = versionQuery().sendUntilAnswered(ctx, to); err != nil {
 		return w, ErrNoNode
 	}
 	if w.Cert, err = peekCertificate(ctx, to); timedOut(err) {
@@ -68,7 +68,7 @@ func (s Surveyor) Survey(ctx context.Context, addr string) (Way, error) {
 		return w, ErrNoNode
 	}
 	if w.ID = NodeID(key); s.GossipKey != nil && w.ID != s.ID {
-		if clock, rtt, err := s.clockQuery(w.ID).ask(ctx, to); err == nil { // fails with an outdated key
+		if clock, rtt, err := s.clockQuery(w.ID).sendUntilAnswered(ctx, to); err == nil { // fails if the gossip key is outdated
 			w.Sample = newSample(time.Now(), rtt, clock)
 		}
 	}
@@ -77,14 +77,14 @@ func (s Surveyor) Survey(ctx context.Context, addr string) (Way, error) {
 
 // firstToAnswer returns an IP address of HOST:PORT that answers a small packet.
 func firstToAnswer(ctx context.Context, addr string) (netip.AddrPort, error) {
-	ctx, cancel := context.WithTimeout(ctx, 2*surveyTries*surveyPause)
+	ctx, cancel := context.WithTimeout(ctx, 2*surveyTries*surveyRetryInterval)
 	defer cancel()
 	ips, err := resolve(ctx, addr)
 	if err != nil {
 		return netip.AddrPort{}, err
 	}
 	to, err := raceEach(ctx, ips, func(ctx context.Context, ip netip.AddrPort) (*netip.AddrPort, error) {
-		if _, _, err := resetQuery(smallPacket).ask(ctx, ip); err != nil {
+		if _, _, err := resetQuery(smallProbeBytes).sendUntilAnswered(ctx, ip); err != nil {
 			return nil, err
 		}
 		return &ip, nil
@@ -95,15 +95,15 @@ func firstToAnswer(ctx context.Context, addr string) (netip.AddrPort, error) {
 	return *to, nil
 }
 
-// measureMTU tries common sizes in rising order, because only a size that fails takes time.
+// measureMTU finds the largest packet size that reaches the node. It tries common sizes upwards, because only a failure costs a timeout.
 func measureMTU(ctx context.Context, to netip.AddrPort) Way {
 	headers := 20 + 8
 	if to.Addr().Is6() {
 		headers = 40 + 8
 	}
-	w := Way{To: to, MTU: headers + smallPacket, DirectMTU: headers + packetSize, RelayMTU: headers + packetSize + envelopeHead + macSize}
+	w := Way{To: to, MTU: headers + smallProbeBytes, DirectMTU: headers + packetSize, RelayMTU: headers + packetSize + envelopeHeaderSize + macSize}
 	for _, size := range []int{576, 1000, 1200, w.DirectMTU, w.RelayMTU, 1400, 1500} {
-		if _, _, err := resetQuery(size-headers).ask(ctx, to); err != nil {
+		if _, _, err := resetQuery(size-headers).sendUntilAnswered(ctx, to); err != nil {
 			break
 		}
 		w.MTU = size
@@ -111,31 +111,31 @@ func measureMTU(ctx context.Context, to netip.AddrPort) Way {
 	return w
 }
 
-// query is a datagram that a node answers without keeping any state.
-type query struct {
+// statelessQuery is a datagram that a node answers without keeping any state, with a parser for the answer.
+type statelessQuery struct {
 	packet func(try byte) []byte
 	parse  func(answer []byte) (try byte, value []byte, ok bool)
 }
 
-// resetQuery is a packet of an unknown connection. The answer is a stateless reset (RFC 9000, 10.3), which names no try.
-func resetQuery(size int) query {
+// resetQuery returns a packet for an unknown QUIC connection. The answer, a stateless reset (RFC 9000, 10.3), does not identify the attempt.
+func resetQuery(size int) statelessQuery {
 	b := make([]byte, size)
 	_, _ = rand.Read(b) // never fails (crypto/rand)
 	b[0] = 0x40
-	return query{func(byte) []byte { return b }, func([]byte) (byte, []byte, bool) { return 0, nil, true }}
+	return statelessQuery{func(byte) []byte { return b }, func([]byte) (byte, []byte, bool) { return 0, nil, true }}
 }
 
-// versionQuery is a packet of a reserved version. The answer repeats its connection id (RFC 9000, 17.2.1).
-func versionQuery() query {
-	id := append([]byte{8}, rand.Text()[:7]...) // its length first; the try follows
-	return query{
+// versionQuery returns a packet with a reserved QUIC version. The node's answer echoes the connection id (RFC 9000, 17.2.1).
+func versionQuery() statelessQuery {
+	id := append([]byte{8}, rand.Text()[:7]...) // length prefix and seven random bytes; the attempt number is the eighth
+	return statelessQuery{
 		func(try byte) []byte {
 			b := make([]byte, packetSize)
 			copy(b, append(append([]byte{0xc0, 0x0a, 0x0a, 0x0a, 0x0a}, id...), try))
 			return b
 		},
 		func(b []byte) (byte, []byte, bool) {
-			rest, ok := bytes.CutPrefix(b[min(1, len(b)):], append(make([]byte, 5), id...)) // version 0, and our empty id
+			rest, ok := bytes.CutPrefix(b[min(1, len(b)):], append(make([]byte, 5), id...)) // version 0, then our empty source connection id
 			if !ok || len(rest) == 0 {
 				return 0, nil, false
 			}
@@ -144,15 +144,15 @@ func versionQuery() query {
 	}
 }
 
-// clockQuery is a ping with room for the node's clock. Unlike a link, it changes neither a path nor Heard.
-func (s Surveyor) clockQuery(id string) query {
-	key, self := deriveMACKey(s.GossipKey), shorten(s.ID)
+// clockQuery returns a ping with room for the node's clock in the pong. Unlike a connection, it changes neither the node's paths nor Heard.
+func (s Surveyor) clockQuery(id string) statelessQuery {
+	key, self := deriveMACKey(s.GossipKey), toShortID(s.ID)
 	var nonce boot
 	_, _ = rand.Read(nonce[:]) // never fails (crypto/rand)
-	return query{
+	return statelessQuery{
 		func(try byte) []byte {
-			payload := append(ping{Kind: kindPing, Boot: nonce, Sent: int64(try)}.encode(), make([]byte, clockSize)...)
-			return envelope{hop: hopDirect, sender: self, payload: payload}.seal(key, shorten(id))
+			payload := append(ping{Kind: kindPing, Boot: nonce, Sent: int64(try)}.encode(), make([]byte, timestampSize)...)
+			return envelope{hop: hopDirect, sender: self, payload: payload}.seal(key, toShortID(id))
 		},
 		func(b []byte) (byte, []byte, bool) {
 			e, _ := openEnvelope(b, []macKey{key}, self)
@@ -165,9 +165,9 @@ func (s Surveyor) clockQuery(id string) query {
 	}
 }
 
-// ask repeats the query until it is answered. It uses a new socket, which gets no late answer to another query.
-func (q query) ask(ctx context.Context, to netip.AddrPort) (value []byte, rtt time.Duration, err error) {
-	c, err := (&net.Dialer{Control: unfragmented}).DialContext(ctx, "udp", to.String())
+// sendUntilAnswered repeats the query until it is answered. It uses a new socket, so that it cannot receive a late answer to another query.
+func (q statelessQuery) sendUntilAnswered(ctx context.Context, to netip.AddrPort) (value []byte, rtt time.Duration, err error) {
+	c, err := (&net.Dialer{Control: disableFragmentation}).DialContext(ctx, "udp", to.String())
 	if err != nil {
 		return nil, 0, err
 	}
@@ -178,7 +178,7 @@ func (q query) ask(ctx context.Context, to netip.AddrPort) (value []byte, rtt ti
 		packet := q.packet(byte(len(sent)))
 		sent = append(sent, time.Now())
 		_, err = c.Write(packet)
-		_ = c.SetReadDeadline(time.Now().Add(surveyPause))
+		_ = c.SetReadDeadline(time.Now().Add(surveyRetryInterval))
 		for err == nil {
 			var n int
 			n, err = c.Read(buf)
@@ -193,9 +193,10 @@ func (q query) ask(ctx context.Context, to netip.AddrPort) (value []byte, rtt ti
 	return nil, 0, errors.Join(err, ctx.Err())
 }
 
-// peekCertificate breaks a handshake off at the node's certificate, which arrives in packets of full size.
+// peekCertificate returns the node's certificate, and aborts the handshake there. The certificate arrives in full-size packets, which tests the
+// return path.
 func peekCertificate(ctx context.Context, to netip.AddrPort) (*x509.Certificate, error) {
-	ctx, cancel := context.WithTimeout(ctx, handshakeTimeout) // small acknowledgements would prolong it
+	ctx, cancel := context.WithTimeout(ctx, handshakeTimeout) // QUIC's own idle timeout would be extended by small acknowledgements
 	defer cancel()
 	udp, err := net.ListenUDP("udp", nil)
 	if err != nil {
@@ -207,7 +208,7 @@ func peekCertificate(ctx context.Context, to netip.AddrPort) (*x509.Certificate,
 	var seen atomic.Pointer[x509.Certificate]
 	_, err = tr.Dial(ctx, net.UDPAddrFromAddrPort(to), &tls.Config{
 		MinVersion: tls.VersionTLS13, NextProtos: []string{alpnControl}, ServerName: "node.isonomia",
-		InsecureSkipVerify: true, // no handshake succeeds
+		InsecureSkipVerify: true, // safe, because VerifyConnection rejects every handshake
 		VerifyConnection: func(cs tls.ConnectionState) error {
 			seen.Store(cs.PeerCertificates[0])
 			return ErrUnauthorized
@@ -219,8 +220,7 @@ func peekCertificate(ctx context.Context, to netip.AddrPort) (*x509.Certificate,
 	return nil, err
 }
 
-// TryPort binds a node's socket, and returns those of the nodes whose answers do not arrive there. It holds the port
-// until all have answered, for 2 s at most.
+// TryPort binds a node's UDP port, queries the given nodes from it, and returns those whose answers do not arrive. It holds the port for at most 2 s.
 func TryPort(bind string, nodes []netip.AddrPort) (silent map[netip.AddrPort]bool, err error) {
 	c, err := bindUDP(bind)
 	if err != nil {
@@ -234,9 +234,9 @@ func TryPort(bind string, nodes []netip.AddrPort) (silent map[netip.AddrPort]boo
 	q, buf := versionQuery(), make([]byte, packetSize)
 	for range surveyTries {
 		for to := range silent {
-			_, _ = c.WriteTo(q.packet(0), net.UDPAddrFromAddrPort(to)) // it stays silent
+			_, _ = c.WriteTo(q.packet(0), net.UDPAddrFromAddrPort(to)) // after a send error, the node is simply reported as silent
 		}
-		_ = c.SetReadDeadline(time.Now().Add(surveyPause))
+		_ = c.SetReadDeadline(time.Now().Add(surveyRetryInterval))
 		for len(silent) > 0 {
 			n, from, err := c.ReadFrom(buf)
 			if err != nil {
@@ -250,7 +250,7 @@ func TryPort(bind string, nodes []netip.AddrPort) (silent map[netip.AddrPort]boo
 	return silent, nil
 }
 
-// Remembered returns the last address of the node in dir, and its peers. Like Open, it ignores damaged files.
+// Remembered returns the node's last address and its peers, as stored in dir. Like Open, it ignores damaged files.
 func Remembered(dir string) (address string, peers []Peer) {
 	text, _ := readFile(filepath.Join(dir, addressFile), addrTextLimit)
 	r, _ := loadPeers(dir)

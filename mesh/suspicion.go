@@ -10,33 +10,33 @@ import (
 )
 
 const (
-	extraPings = 2                // after a lost probe, before the node is suspect
-	suspectFor = 10 * time.Second // a node that gossip has not failed by then answers others
+	pingsBeforeSuspect = 2                // pings sent after a lost probe, before the node counts as suspect
+	suspicionDuration  = 10 * time.Second // if gossip has not declared the node failed by then, it must be answering other nodes
 
-	dialRest     = 20 // times as long as the dial to a suspect took
-	dialRestMost = 30 * time.Second
+	suspectDialPauseFactor = 20 // wait this many times as long as the last dial to a suspect node took
+	maxDialPause           = 30 * time.Second
 )
 
-// suspect reports whether several pings in a row went unanswered lately, and nothing else was heard since.
-func (p *peer) suspect() bool { return p.missed.Load() > p.heard.Load() }
+// isSuspect reports whether several consecutive pings went unanswered recently, and nothing else has been received from the peer since.
+func (p *peer) isSuspect() bool { return p.missed.Load() > p.heard.Load() }
 
-// unanswered is called when a direct probe has timed out. It reports whether memberlist may repeat the probe on a
-// stream, which it may only where that takes no handshake: under overload most probes time out.
-func (g *gossip) unanswered(id string) (linked bool) {
-	g.m.spawn(func(ctx context.Context) { g.examine(ctx, id) })
+// handleProbeTimeout is called when a direct gossip probe times out. It reports whether memberlist may retry on a stream. That is allowed only on an
+// existing connection, because under overload most probes time out, and handshakes would add to the load.
+func (g *gossip) handleProbeTimeout(id string) (linked bool) {
+	g.m.spawn(func(ctx context.Context) { g.confirmNodeSilent(ctx, id) })
 	return g.m.links.pick(linkKey{id, control}) != nil
 }
 
-// examine tells a lost datagram from a silent node.
-func (g *gossip) examine(ctx context.Context, id string) {
+// confirmNodeSilent pings a node again after a lost probe, to tell a lost datagram from a silent node.
+func (g *gossip) confirmNodeSilent(ctx context.Context, id string) {
 	p, began := g.m.table.lookup(id), g.m.table.now()
 	if p == nil {
 		return
 	}
 	if p.heard.Load() == 0 || g.m.Via(id) != "" { // more pings on the same path are unlikely to help
-		g.m.paths.doubt(p)
+		g.m.paths.startPathSearch(p)
 	}
-	for range extraPings {
+	for range pingsBeforeSuspect {
 		if _, err := g.serf.Memberlist().Ping(id, &net.UDPAddr{IP: fakeIP(id), Port: fakePort}); err == nil {
 			g.m.hear(p, g.m.table.now())
 		}
@@ -45,37 +45,37 @@ func (g *gossip) examine(ctx context.Context, id string) {
 		}
 	}
 	g.missed(id)
-	g.m.paths.doubt(p)
+	g.m.paths.startPathSearch(p)
 	missed := p.missed.Load()
 	// A handshake shows the peer where its answers must go, if this node is behind NAT.
-	g.dials.try(dialRest, dialRestMost, func() { _ = g.m.Probe(ctx, id) })
-	wait.For(ctx, suspectFor)
-	if p.suspect() && p.missed.CompareAndSwap(missed, 0) {
+	g.dials.tryRun(suspectDialPauseFactor, maxDialPause, func() { _ = g.m.Probe(ctx, id) })
+	wait.For(ctx, suspicionDuration)
+	if p.isSuspect() && p.missed.CompareAndSwap(missed, 0) {
 		g.m.notify()
 	}
 }
 
-// pacer runs one job at a time, and rests after each in proportion to the time that it took. So the slower the cluster
-// answers, the less it is asked.
-type pacer struct {
+// jobLimiter runs one job at a time, and pauses after each in proportion to its duration. So a slow cluster gets fewer requests.
+type jobLimiter struct {
 	busy  atomic.Bool
 	until atomic.Pointer[time.Time]
 }
 
-func (p *pacer) resting() bool {
+func (p *jobLimiter) isPaused() bool {
 	until := p.until.Load()
 	return until != nil && time.Now().Before(*until)
 }
 
-func (p *pacer) ready() bool { return !p.busy.Load() && !p.resting() }
+func (p *jobLimiter) ready() bool { return !p.busy.Load() && !p.isPaused() }
 
-// try runs the job if the pacer is ready, and reports whether it did.
-func (p *pacer) try(rest int, most time.Duration, job func()) bool {
+// tryRun runs job unless another is running or the pause has not ended, and reports whether it ran. The next pause is rest times the job's duration,
+// up to most.
+func (p *jobLimiter) tryRun(rest int, most time.Duration, job func()) bool {
 	if !p.busy.CompareAndSwap(false, true) {
 		return false
 	}
 	defer p.busy.Store(false)
-	if p.resting() {
+	if p.isPaused() {
 		return false
 	}
 	began := time.Now()

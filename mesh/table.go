@@ -27,7 +27,7 @@ type peer struct {
 	active     netip.AddrPort // where gossip datagrams go
 	addrs      []string       // newest first, at most maxAddrs
 	retry      backoff
-	finding    finding // guarded by paths.mu
+	finding    pathProbeState // guarded by pathRouter.mu
 
 	heard  atomic.Int64 // last time anything authentic came from it; 0: never
 	missed atomic.Int64 // last time a gossip probe of ours got no answer
@@ -68,7 +68,7 @@ func (t *table) getLocked(id string) *peer {
 	if len(t.peers) >= maxPeers {
 		t.evictLocked()
 	}
-	p := &peer{id: id, short: shorten(id)}
+	p := &peer{id: id, short: toShortID(id)}
 	t.peers[id], t.short[p.short] = p, p
 	return p
 }

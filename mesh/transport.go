@@ -87,7 +87,7 @@ func (t *transport) guardPackets(ctx context.Context) {
 	for {
 		select {
 		case p := <-t.arrived:
-			if err := t.m.gossip.guard.inspectDatagram(p.Buf); err != nil {
+			if err := t.m.gossip.guard.validateDatagram(p.Buf); err != nil {
 				refusals.Printf("datagram from %v: %v", p.From, err)
 				continue
 			}
@@ -102,7 +102,7 @@ func (t *transport) guardPackets(ctx context.Context) {
 }
 
 func (t *transport) guarded(c net.Conn) net.Conn {
-	return &guardedStream{Conn: c, guard: &t.m.gossip.guard}
+	return &validatedGossipStream{Conn: c, guard: &t.m.gossip.guard}
 }
 
 // acceptStreams hands gossip streams to memberlist.
@@ -133,7 +133,7 @@ func (t *transport) WriteToAddress(b []byte, to memberlist.Address) (time.Time, 
 		t.offer(b, t.m.udp.LocalAddr())
 		return time.Now(), nil
 	}
-	where := t.m.paths.address(to.Name)
+	where := t.m.paths.sendAddress(to.Name)
 	if !where.IsValid() {
 		t.m.rejoin.wake() // finds the node and proves its address
 		return time.Time{}, writeError(fmt.Errorf("%w for %q", ErrUnknownNode, to.Name))

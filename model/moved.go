@@ -11,9 +11,9 @@ import (
 	"github.com/isonomia-mesh/isonomia/model/types"
 )
 
-// Types of release 1ccab31 that have moved.
+// Aliases for the types that release 1ccab31 exported from this package.
 //
-// Deprecated: Use the names on the right.
+// Deprecated: Use the types that they refer to.
 type (
 	AntiAffinity  = config.AntiAffinity
 	Build         = config.Build
@@ -117,9 +117,9 @@ type (
 	Verdict       = state.Verdict
 )
 
-// Constants of release 1ccab31 that have moved.
+// Aliases for the constants that release 1ccab31 exported from this package.
 //
-// Deprecated: Use the names on the right.
+// Deprecated: Use the constants that they refer to.
 const (
 	InventorySuffix = config.InventorySuffix
 	MaxServices     = config.MaxServices
@@ -240,9 +240,9 @@ const (
 	TypeProcess     = types.Process
 )
 
-// Functions and variables of release 1ccab31 that have moved.
+// Aliases for the functions and variables that release 1ccab31 exported from this package.
 //
-// Deprecated: Use the names on the right.
+// Deprecated: Use the names that they refer to.
 var (
 	DefaultIDs      = config.DefaultIDs
 	EvalString      = config.EvalString
@@ -307,7 +307,7 @@ var (
 // Deprecated: Use types.Type.SettingNames.
 func ModuleSettings(typ string) []string { return types.Of(typ).SettingNames() }
 
-// CopiesLive reports whether the state of a type can be copied while it runs.
+// CopiesLive reports whether the data of a service type can be copied while the service runs.
 //
 // Deprecated: Use types.Type.Live.
 func CopiesLive(typ string) bool { return types.Of(typ).Live }
@@ -320,7 +320,7 @@ func LocalOutput(typ, name string) bool {
 	return o.Local
 }
 
-// StateInDirectory reports whether all state of a type is in its state directory.
+// StateInDirectory reports whether a service type keeps all its data in its state directory.
 //
 // Deprecated: Use types.Type.StateDir.
 func StateInDirectory(typ string) bool { return types.Of(typ).StateDir }

@@ -10,8 +10,8 @@ import (
 	"github.com/isonomia-mesh/isonomia/raftfsm/codec"
 )
 
-// ProposeAround is Propose for news of this node's own trouble. While raft here waits for the disk, the node may know no leader,
-// or believe that it leads. So each server is tried as the leader. The local State may never show the entry.
+// ProposeAround is like Propose, for reporting this node's own disk trouble. While the local raft is blocked on the disk, the node may know no
+// leader, or wrongly believe that it leads. So each server is tried as the leader. The entry may never appear in the local State.
 func (n *Node) ProposeAround(ctx context.Context, cmds ...state.Command) ([]state.Result, error) {
 	entry, err := codec.EncodeCommands(cmds)
 	if err != nil {
@@ -33,7 +33,7 @@ func (n *Node) ProposeAround(ctx context.Context, cmds ...state.Command) ([]stat
 	return nil, fmt.Errorf("propose: %w: %w", ErrNoQuorum, err)
 }
 
-// possibleLeaders returns the servers that this node knows. It comes last itself, because its own try waits for the disk.
+// possibleLeaders returns the Raft servers that this node knows. The node itself comes last, because a local attempt would block on its disk.
 func (n *Node) possibleLeaders() (ids []string) {
 	add := func(id string) {
 		if id != "" && id != n.cfg.ID && !slices.Contains(ids, id) {

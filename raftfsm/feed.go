@@ -147,7 +147,7 @@ type feed struct {
 // Write sends to the follower. A follower that accepts no data for Timing.RPC is dropped.
 func (f *feed) Write(b []byte) (int, error) {
 	timeout := f.n.cfg.Timing.RPC + f.n.Slack(f.to.id)
-	return writeInSteps(f.conn, b, func() { _ = f.conn.SetWriteDeadline(time.Now().Add(timeout)) })
+	return writeWithDeadlineRenewal(f.conn, b, func() { _ = f.conn.SetWriteDeadline(time.Now().Add(timeout)) })
 }
 
 func (f *feed) serve() error {

@@ -7,25 +7,25 @@ import (
 	"github.com/hashicorp/raft"
 )
 
-// raft offers to handle heartbeats outside its main goroutine, so that they need not wait for a follower's disk. But that
-// handler also changes the term and the role, while the main goroutine may be appending a proposal (hashicorp/raft issue
-// 695). A deposed leader's entry then gets its successor's term, and raft takes it for the successor's entry at that index.
+// hashicorp/raft offers to handle heartbeats outside its main goroutine, so that they need not wait for a follower's disk. But that handler also
+// changes the term and the role, while the main goroutine may be appending a proposal (hashicorp/raft issue 695). A deposed leader's entry then gets
+// its successor's term, and raft mistakes it for the successor's entry at that index.
 //
-// So only the main goroutine changes anything. A heartbeat that would change nothing but the time of the last contact is
-// answered here, and reaches the main goroutine afterwards.
+// So only the main goroutine changes anything. A heartbeat that would change only the time of the last contact is answered in this file, and passed
+// to the main goroutine afterwards.
 
-// earlyAnswers are the heartbeats that were answered before raft saw them.
-type earlyAnswers struct {
-	unseen chan raft.RPC // has room for one, which stands for all later ones
+// answeredHeartbeats tracks the heartbeats that the transport answered before raft's main goroutine processed them.
+type answeredHeartbeats struct {
+	unseen chan raft.RPC // buffers one heartbeat for raft; later ones are dropped, as they add nothing
 	latest atomic.Pointer[time.Time]
 }
 
-// SetHeartbeatHandler declines raft's handler.
+// SetHeartbeatHandler ignores raft's fast-path heartbeat handler, which can corrupt the log: see the comment at the top of this file.
 func (t *transport) SetHeartbeatHandler(func(raft.RPC)) {}
 
-// receiveHeartbeat runs on the goroutine of the heartbeat's connection.
+// receiveHeartbeat answers a routine heartbeat at once, and passes any other to raft. It runs on the goroutine of the heartbeat's connection.
 func (t *transport) receiveHeartbeat(rpc raft.RPC) {
-	answer := answerOfAFollower(t.n.running.Load(), rpc)
+	answer := routineHeartbeatResponse(t.n.running.Load(), rpc)
 	if answer == nil {
 		t.deliver(rpc)
 		return
@@ -34,16 +34,16 @@ func (t *transport) receiveHeartbeat(rpc raft.RPC) {
 	t.early.latest.Store(&now)
 	rpc.Respond(answer, nil)
 
-	rpc.RespChan = make(chan raft.RPCResponse, 1) // nobody reads raft's own answer
+	rpc.RespChan = make(chan raft.RPCResponse, 1) // raft's own response is discarded
 	select {
 	case t.early.unseen <- rpc:
 	default:
 	}
 }
 
-// answerOfAFollower returns raft's answer to a heartbeat of the leader that this server already follows, and nil for any
-// other request. The answer proves what raft's own does: that this server had not yet voted in a later term.
-func answerOfAFollower(r *raft.Raft, rpc raft.RPC) *raft.AppendEntriesResponse {
+// routineHeartbeatResponse returns the response that raft would give to a heartbeat from the leader that this server already follows, or nil for any
+// other request. Like raft's own response, it proves that this server had not yet voted in a later term.
+func routineHeartbeatResponse(r *raft.Raft, rpc raft.RPC) *raft.AppendEntriesResponse {
 	heartbeat, ok := rpc.Command.(*raft.AppendEntriesRequest)
 	if !ok || r == nil {
 		return nil
@@ -56,7 +56,7 @@ func answerOfAFollower(r *raft.Raft, rpc raft.RPC) *raft.AppendEntriesResponse {
 	return &raft.AppendEntriesResponse{RPCHeader: header, Term: heartbeat.Term, LastLog: r.LastIndex(), Success: true}
 }
 
-// lastContact returns when a leader last reached this server. raft's own time stands still while it writes to the disk.
+// lastContact returns when a leader last reached this server. raft.LastContact alone does not advance while raft is writing to the disk.
 func (n *Node) lastContact() time.Time {
 	heard := n.raft.LastContact()
 	if answered := n.trans.early.latest.Load(); answered != nil && answered.After(heard) {

@@ -6,9 +6,9 @@ import (
 	"github.com/isonomia-mesh/isonomia/raftfsm/voting"
 )
 
-// Types of release 1ccab31 that have moved.
+// Aliases for the types that release 1ccab31 exported from this package.
 //
-// Deprecated: Use the names on the right.
+// Deprecated: Use the types that they refer to.
 type (
 	MustUpgradeError = codec.MustUpgradeError
 	Act              = voting.Act
@@ -16,9 +16,9 @@ type (
 	ServerInfo       = voting.ServerInfo
 )
 
-// Constants of release 1ccab31 that have moved.
+// Aliases for the constants that release 1ccab31 exported from this package.
 //
-// Deprecated: Use the names on the right.
+// Deprecated: Use the constants that they refer to.
 const (
 	CheckpointVersion = codec.CheckpointVersion
 	EntryVersion      = codec.EntryVersion
@@ -32,9 +32,9 @@ const (
 	Standbys          = voting.Standbys
 )
 
-// Functions and variables of release 1ccab31 that have moved.
+// Aliases for the functions and variables that release 1ccab31 exported from this package.
 //
-// Deprecated: Use the names on the right.
+// Deprecated: Use the names that they refer to.
 var (
 	DecodeCommands = codec.DecodeCommands
 	Digest         = codec.Digest

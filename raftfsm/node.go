@@ -139,7 +139,7 @@ type Node struct {
 	raft      *raft.Raft
 	running   atomic.Pointer[raft.Raft] // the same as raft, for parts that may run before it has started
 	roles     *roles
-	pacer     *pacer
+	pacer     *timeoutTuner
 	pauses    *pauseDetector
 	handover  *handover
 	feeds     *feeds
@@ -192,7 +192,7 @@ func open(cfg Config, hlog hclog.Logger) (*Node, error) {
 		transfers: newTransferWatch(cfg.Timing, cfg.Log), pauses: newPauseDetector(cfg.Timing.Heartbeat * 4 / 5),
 		closing: make(chan struct{}), dead: make(chan struct{})}
 	n.calls.init()
-	n.pacer = &pacer{n: n}
+	n.pacer = &timeoutTuner{n: n}
 	n.feeds, n.follow, n.compare, n.handover = newFeeds(n), newFollowing(n), newComparison(n), &handover{n: n}
 	var err error
 	if err = resetLog(cfg.Dir); err != nil {
@@ -284,7 +284,7 @@ func (n *Node) intact() bool {
 // mayCampaign reports whether this server may ask for votes. A leader whose disk was slow is better than none: shared
 // storage stalls on all voters at once.
 func (n *Node) mayCampaign() bool {
-	return n.votes.isWhole() && (n.Eligible() || n.intact() && n.disk.Fault() == nil && n.pacer.nobodyLeads())
+	return n.votes.isWhole() && (n.Eligible() || n.intact() && n.disk.Fault() == nil && n.pacer.isLeaderlessTooLong())
 }
 
 // Fitness is the caller's judgement of this machine's health.
@@ -306,7 +306,7 @@ func (n *Node) fitness() Fitness { return Fitness(n.fit.Load()) }
 func (n *Node) DiskFault() error { return n.disk.Fault() }
 
 // silent reports whether this server must send no heartbeats, so that others elect a better leader.
-func (n *Node) silent() bool { return n.disk.Stalled() && !n.soleVoter() || n.transfers.isStuck() }
+func (n *Node) silent() bool { return n.disk.Stalled() && !n.isSoleVoter() || n.transfers.isStuck() }
 
 // pursues reports whether this server leads in that term and id is one of its raft servers.
 func (n *Node) pursues(id raft.ServerID, term uint64) bool {

@@ -12,27 +12,26 @@ import (
 )
 
 const (
-	paceEvery = time.Second // between two adjustments, besides those at each change of role
-	// soleElection is the election timeout of a sole voter. It cannot lose, and a retry would only repeat its writes.
-	soleElection = 10 * time.Minute
-	// soleCommit is how long a proposal waits for the disk of a sole voter. Clients of the API wait for a minute.
-	soleCommit = 55 * time.Second
+	timeoutTuningInterval = time.Second // the timeouts are also adjusted at each change of Raft role
+	// soleVoterElectionTimeout is long because a sole voter cannot lose an election, and a retry would only repeat its disk writes.
+	soleVoterElectionTimeout = 10 * time.Minute
+	// soleVoterCommitTimeout is how long a proposal waits for the disk of a sole voter. It is just below the one-minute timeout of API clients.
+	soleVoterCommitTimeout = 55 * time.Second
 )
 
-// pacer keeps raft's timeouts in step with the network and the disk. Each node measures for itself, so this needs no
-// leader.
-type pacer struct {
+// timeoutTuner adapts raft's timeouts to the measured latency of the network and the disk. Each node measures for itself, so this needs no leader.
+type timeoutTuner struct {
 	n *Node
 
-	mu        sync.Mutex    // guards what follows
-	live      *atomic.Value // see liveConfig; nil if the timeouts cannot be changed
-	config    raft.Config   // as last stored in live
-	roundTrip time.Duration // the last that could be measured
-	unrest    unrest
+	mu          sync.Mutex    // guards the fields below
+	live        *atomic.Value // see liveConfig; nil if the timeouts cannot be changed
+	config      raft.Config   // the configuration last stored in live
+	roundTrip   time.Duration // the last round-trip time that could be measured
+	instability instabilityTracker
 }
 
-// start takes over the timeouts of a raft that was started with config.
-func (p *pacer) start(r *raft.Raft, config raft.Config) {
+// start begins to manage the timeouts of r, which was started with config.
+func (p *timeoutTuner) start(r *raft.Raft, config raft.Config) {
 	live, err := liveConfig(r)
 	if err != nil {
 		p.n.log.Error("cannot adapt raft's timeouts to the network's latency, so they stay at the defaults, which may be too short for a slow network", "reason", err)
@@ -40,31 +39,31 @@ func (p *pacer) start(r *raft.Raft, config raft.Config) {
 	p.mu.Lock()
 	p.live, p.config = live, config
 	p.mu.Unlock()
-	// raft calls the filter before it sets the timers of a new role.
+	// raft calls the observer's filter function before it sets the timers for a new role, so adjust the timeouts there.
 	r.RegisterObserver(raft.NewObserver(nil, false, func(o *raft.Observation) bool {
 		switch o.Data.(type) {
 		case raft.RaftState, raft.LeaderObservation:
-			p.adjust()
+			p.adjustTimeouts()
 		}
 		return false
 	}))
-	p.adjust()
+	p.adjustTimeouts()
 }
 
-// run adjusts the timeouts while this node is a raft server, until it closes.
-func (p *pacer) run() {
+// run adjusts the timeouts periodically while this node is a Raft server, until the node is closed.
+func (p *timeoutTuner) run() {
 	config, stop := p.n.machine.config.watch()
 	defer stop()
 	for {
-		p.adjust()
-		due := time.Now().Add(paceEvery)
+		p.adjustTimeouts()
+		due := time.Now().Add(timeoutTuningInterval)
 		var again <-chan time.Time
 		if p.n.isServer() {
-			again = time.After(paceEvery)
+			again = time.After(timeoutTuningInterval)
 		}
 		select {
 		case <-again:
-			p.woke(time.Since(due))
+			p.noteWakeupDelay(time.Since(due))
 		case <-config:
 		case <-p.n.dead:
 			return
@@ -72,7 +71,7 @@ func (p *pacer) run() {
 	}
 }
 
-func (p *pacer) adjust() {
+func (p *timeoutTuner) adjustTimeouts() {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	r, now := p.n.running.Load(), time.Now()
@@ -80,26 +79,26 @@ func (p *pacer) adjust() {
 		return
 	}
 	_, leader := r.LeaderWithID()
-	p.unrest.see(role{Leader: string(leader), Leading: r.State() == raft.Leader, Term: r.CurrentTerm()}, now)
+	p.instability.observeRole(role{Leader: string(leader), Leading: r.State() == raft.Leader, Term: r.CurrentTerm()}, now)
 	pace, c := p.measure(now), &p.config
 	c.HeartbeatTimeout, c.ElectionTimeout, c.LeaderLeaseTimeout = pace.Heartbeat, pace.Election, p.n.cfg.Timing.Lease
 	switch {
 	case r.State() == raft.Leader:
-		// A leader's heartbeat timeout only spaces its heartbeats, which must suit the least patient server. Its
-		// election timeout only bounds a transfer of leadership.
+		// On a leader, the heartbeat timeout only sets the heartbeat interval, which must suit the server with the shortest timeout. The election
+		// timeout only limits a transfer of leadership.
 		c.HeartbeatTimeout, c.ElectionTimeout = p.n.cfg.Timing.Heartbeat, pace.Election+pace.Slack/2
-		c.LeaderLeaseTimeout = p.lease(pace)
-	case p.n.soleVoter():
-		c.HeartbeatTimeout, c.ElectionTimeout = p.n.cfg.Timing.Heartbeat, soleElection
+		c.LeaderLeaseTimeout = p.leaderLeaseTimeout(pace)
+	case p.n.isSoleVoter():
+		c.HeartbeatTimeout, c.ElectionTimeout = p.n.cfg.Timing.Heartbeat, soleVoterElectionTimeout
 	}
 	if p.live != nil {
 		p.live.Store(*c)
 	}
 }
 
-// lease returns the leader lease. A voter notices silence after two heartbeat timeouts on average, so a leader gains
-// nothing by stepping down sooner. Standbys count, because they may be promoted at any moment.
-func (p *pacer) lease(pace Pace) time.Duration {
+// leaderLeaseTimeout returns how long a leader may go without a quorum before it steps down. A voter notices silence after two heartbeat timeouts on
+// average, so stepping down sooner gains nothing. Standbys count too, because they may become voters at any moment.
+func (p *timeoutTuner) leaderLeaseTimeout(pace Pace) time.Duration {
 	if p.n.cfg.RoundTrip == nil {
 		return p.n.cfg.Timing.Lease
 	}
@@ -109,70 +108,71 @@ func (p *pacer) lease(pace Pace) time.Duration {
 	return 2 * pace.withTimeouts(p.n.cfg.Timing).Heartbeat
 }
 
-// measure returns the present Pace. The caller holds mu.
-func (p *pacer) measure(now time.Time) Pace {
+// measure returns the current latencies and the timeouts derived from them. The caller must hold mu.
+func (p *timeoutTuner) measure(now time.Time) Pace {
 	n := p.n
 	pace := Pace{Mode: cmp.Or(n.State().Cluster.Timing, state.TimingAuto), Write: n.disk.Typical(), Backoff: 1}
 	if n.cfg.RoundTrip == nil {
 		return pace.withTimeouts(n.cfg.Timing)
 	}
-	if trip := n.farthest(n.voters()); trip > 0 || n.soleVoter() {
+	if trip := n.maxRoundTripTo(n.voters()); trip > 0 || n.isSoleVoter() {
 		p.roundTrip = trip
 	}
-	pace.RoundTrip, pace.Backoff = p.roundTrip, p.unrest.backoff(now)
+	pace.RoundTrip, pace.Backoff = p.roundTrip, p.instability.backoff(now)
 	return pace.withTimeouts(n.cfg.Timing)
 }
 
-// preVoteGranted counts an election as failed if a pre-vote came too late for it. Such an election begins no term.
-func (p *pacer) preVoteGranted(asked time.Time) {
+// notePreVoteGranted counts an election as failed if a pre-vote arrived after the election timeout. Such a failure is otherwise invisible, as it
+// starts no term.
+func (p *timeoutTuner) notePreVoteGranted(asked time.Time) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	if !p.unrest.lost.IsZero() && time.Since(asked) > p.config.ElectionTimeout && asked.After(p.unrest.last) {
-		p.unrest.add(time.Now())
+	if !p.instability.lost.IsZero() && time.Since(asked) > p.config.ElectionTimeout && asked.After(p.instability.last) {
+		p.instability.recordEvent(time.Now())
 	}
 }
 
-// woke counts it as unrest if this process got the processor so late that little of the heartbeat timeout was left.
-func (p *pacer) woke(late time.Duration) {
+// noteWakeupDelay counts it as instability if this process was scheduled more than half a heartbeat timeout late.
+func (p *timeoutTuner) noteWakeupDelay(late time.Duration) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	if now := time.Now(); late > p.measure(now).Heartbeat/2 {
-		p.unrest.add(now)
+		p.instability.recordEvent(now)
 	}
 }
 
-// nobodyLeads reports whether the other servers have had ample time to elect a leader, and have not.
-func (p *pacer) nobodyLeads() bool {
+// isLeaderlessTooLong reports whether the other servers have had ample time to elect a leader, and have not.
+func (p *timeoutTuner) isLeaderlessTooLong() bool {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	return !p.unrest.lost.IsZero() && time.Since(p.unrest.lost) > deadAfter*p.config.HeartbeatTimeout
+	return !p.instability.lost.IsZero() && time.Since(p.instability.lost) > deadAfter*p.config.HeartbeatTimeout
 }
 
-// Pace returns the timeouts that hold on this node now.
+// Pace returns this node's current latency measurements and Raft timeouts.
 func (n *Node) Pace() Pace {
 	n.pacer.mu.Lock()
 	defer n.pacer.mu.Unlock()
 	return n.pacer.measure(time.Now())
 }
 
-// Slack returns how much longer than on a LAN an answer may take that needs the voters, or any of the given nodes.
+// Slack returns the extra time, compared with a LAN, to allow for a request that involves the voters or any of the given nodes.
 func (n *Node) Slack(nodes ...string) time.Duration {
 	p := n.Pace()
-	p.RoundTrip = max(p.RoundTrip, n.farthest(nodes))
+	p.RoundTrip = max(p.RoundTrip, n.maxRoundTripTo(nodes))
 	return p.withTimeouts(n.cfg.Timing).Slack
 }
 
-// CommitTimeout returns how long to wait for a proposal for which lan is enough on a LAN. Other voters replace a leader
-// whose disk is slow, but a sole voter must be waited for.
+// CommitTimeout returns how long to wait for a proposal, given the timeout lan that suffices on a LAN. Other voters would replace a leader with a
+// slow disk, but a sole voter must be waited for.
 func (n *Node) CommitTimeout(lan time.Duration) time.Duration {
 	timeout := lan + n.Slack()
 	if len(n.voters()) == 1 && n.Leader() != "" {
-		return max(timeout, soleCommit)
+		return max(timeout, soleVoterCommitTimeout)
 	}
 	return timeout
 }
 
-func (n *Node) farthest(nodes []string) (trip time.Duration) {
+func (n *Node) maxRoundTripTo(nodes []string) (trip time.Duration) {
 	for _, id := range nodes {
 		if id != n.cfg.ID && n.cfg.RoundTrip != nil {
 			trip = max(trip, n.cfg.RoundTrip(id))
@@ -203,7 +203,7 @@ func (n *Node) voters() []string {
 	return ids
 }
 
-// soleVoter reports whether this server is a majority by itself.
-func (n *Node) soleVoter() bool {
+// isSoleVoter reports whether this server is the only voter, and so a majority by itself.
+func (n *Node) isSoleVoter() bool {
 	return n.running.Load() != nil && majority(n.configuration(), func(id string) bool { return id == n.cfg.ID })
 }

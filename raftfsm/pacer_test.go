@@ -47,14 +47,14 @@ func TestUnrest(t *testing.T) {
 		"the leader is late":  {func(uint64) []role { return []role{{Term: 1}, {Leader: "a", Term: 1}} }, 16},
 		"this one is deposed": {func(n uint64) []role { return []role{{"a", true, 2 * n}, {"b", false, 2*n + 1}} }, 16},
 	} {
-		var u unrest
+		var u instabilityTracker
 		now := time.Now()
 		for term := range uint64(20) {
 			for _, r := range c.round(term + 1) {
-				u.see(r, now)
+				u.observeRole(r, now)
 			}
 		}
-		if got, later := u.backoff(now), u.backoff(now.Add(maxDoublings*forgetAfter)); got != c.backoff || later != 1 {
+		if got, later := u.backoff(now), u.backoff(now.Add(maxTimeoutDoublings*instabilityDecayInterval)); got != c.backoff || later != 1 {
 			t.Errorf("%s: back-off %d and later %d, want %d and 1", name, got, later, c.backoff)
 		}
 	}
@@ -66,10 +66,10 @@ func TestOneOfTwoRivalsGivesWay(t *testing.T) {
 		return &raft.RequestPreVoteRequest{RPCHeader: raft.RPCHeader{ID: []byte(id)}, Term: 9, LastLogTerm: term, LastLogIndex: index}
 	}
 	givesWay := func(own, other *raft.RequestPreVoteRequest, after time.Duration) bool {
-		var r rivals
+		var r preVoteTieBreaker
 		asked := time.Now()
-		r.ask(own)
-		r.hear(other, asked.Add(after))
+		r.recordOwnRequest(own)
+		r.recordRivalRequest(other, asked.Add(after))
 		return r.outrankedSince(asked)
 	}
 	worse := bid("b", 3, 7)

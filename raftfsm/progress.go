@@ -5,15 +5,15 @@ import (
 	"slices"
 )
 
-// Transfers time out when they make no progress, not after a total time. A lossy path carries so little that a large
-// entry would be sent again for ever, and no later entry could be committed.
+// Transfers time out when they make no progress, not after a total time. Otherwise, on a slow and lossy link, a large entry would be resent forever,
+// and no later entry could be committed.
 
-// progressBytes is how much a transfer must carry within one timeout.
-const progressBytes = 16 << 10
+// minBytesPerTimeout is how much data a transfer must move within one timeout to count as making progress.
+const minBytesPerTimeout = 16 << 10
 
-// writeInSteps writes b, and calls renew before each piece to move the deadline.
-func writeInSteps(w io.Writer, b []byte, renew func()) (written int, err error) {
-	for piece := range slices.Chunk(b, progressBytes) {
+// writeWithDeadlineRenewal writes b in pieces, and calls renew before each piece to extend the deadline.
+func writeWithDeadlineRenewal(w io.Writer, b []byte, renew func()) (written int, err error) {
+	for piece := range slices.Chunk(b, minBytesPerTimeout) {
 		renew()
 		n, err := w.Write(piece)
 		if written += n; err != nil {
@@ -23,7 +23,7 @@ func writeInSteps(w io.Writer, b []byte, renew func()) (written int, err error) 
 	return written, nil
 }
 
-// progressReader calls renew whenever data have arrived.
+// progressReader calls renew after each read that returns data, to extend a deadline.
 type progressReader struct {
 	io.Reader
 	renew func()

@@ -106,7 +106,7 @@ func (n *Node) provenState() (*state.State, error) {
 	defer n.trans.urgent()()
 	// VerifyLeader makes raft send heartbeats at once. Its own answer is not enough: it counts non-voters, and answers
 	// to earlier requests. A sole voter needs no heartbeats, and the call would wait for its disk.
-	if !n.soleVoter() {
+	if !n.isSoleVoter() {
 		if _, err := await(ctx, n, n.raft.VerifyLeader); err != nil {
 			return nil, fmt.Errorf("verify leadership: %w", err)
 		}

@@ -9,22 +9,21 @@ import (
 	"github.com/hashicorp/raft"
 )
 
-// rivals prevents split votes. Two candidates whose requests for pre-votes cross would grant each other's, and then
-// each vote for itself. That is common where a round trip is a third of the election timeout. So the one with the
-// shorter log, or else the lower id, sits this round out.
-type rivals struct {
+// preVoteTieBreaker prevents split votes. Two candidates whose pre-vote requests cross would grant each other's, and then each vote for itself. That
+// is common when a round trip takes a third of the election timeout. So the candidate with the shorter log, or else the lower id, skips this round.
+type preVoteTieBreaker struct {
 	mu        sync.Mutex
-	own       raft.RequestPreVoteRequest // this server's last
-	outranked time.Time                  // when a better candidate for the same term asked
+	own       raft.RequestPreVoteRequest // this server's latest pre-vote request
+	outranked time.Time                  // when a better candidate last asked for a pre-vote in the same term
 }
 
-func (r *rivals) ask(own *raft.RequestPreVoteRequest) {
+func (r *preVoteTieBreaker) recordOwnRequest(own *raft.RequestPreVoteRequest) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	r.own = *own
 }
 
-func (r *rivals) hear(other *raft.RequestPreVoteRequest, now time.Time) {
+func (r *preVoteTieBreaker) recordRivalRequest(other *raft.RequestPreVoteRequest, now time.Time) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	rank := cmp.Or(cmp.Compare(other.LastLogTerm, r.own.LastLogTerm), cmp.Compare(other.LastLogIndex, r.own.LastLogIndex),
@@ -34,7 +33,7 @@ func (r *rivals) hear(other *raft.RequestPreVoteRequest, now time.Time) {
 	}
 }
 
-func (r *rivals) outrankedSince(asked time.Time) bool {
+func (r *preVoteTieBreaker) outrankedSince(asked time.Time) bool {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	return r.outranked.After(asked)

@@ -136,10 +136,10 @@ func (c *stream) Read(b []byte) (int, error) {
 // Write sends this side's epoch before the first data.
 func (c *stream) Write(b []byte) (int, error) {
 	if c.said {
-		return writeInSteps(c.Conn, b, c.renew)
+		return writeWithDeadlineRenewal(c.Conn, b, c.renew)
 	}
 	hello := c.of.epoch.hello()
-	n, err := writeInSteps(c.Conn, append(hello, b...), c.renew)
+	n, err := writeWithDeadlineRenewal(c.Conn, append(hello, b...), c.renew)
 	c.said = n >= len(hello)
 	return max(n-len(hello), 0), err
 }

@@ -7,26 +7,26 @@ import (
 )
 
 const (
-	wanRoundTrip = 400 * time.Millisecond  // the least that state.TimingWAN assumes
-	maxRoundTrip = 1500 * time.Millisecond // a longer one is an outage, not a distance
+	wanRoundTrip = 400 * time.Millisecond  // the minimum round trip assumed under state.TimingWAN
+	maxRoundTrip = 1500 * time.Millisecond // a longer round trip indicates an outage, not distance
 
-	heartbeatTrips = 3 // between two heartbeats, if one packet is lost
-	requestTrips   = 8 // for a handshake, a request and a commit, if some packets are lost
-	electionWrites = 9 // a candidate and a voter write three times each; the rest is a margin
+	roundTripsPerHeartbeat = 3 // round trips between two heartbeats if one packet is lost
+	roundTripsPerRequest   = 8 // round trips for a handshake, a request and a commit, if some packets are lost
+	diskWritesPerElection  = 9 // a candidate and a voter each write to disk three times; the rest is a margin
 )
 
-// Pace is what a node has measured, and the timeouts that follow from it.
+// Pace has a node's measured network and disk latencies, and the Raft timeouts derived from them.
 type Pace struct {
 	Mode      state.Timing
-	RoundTrip time.Duration // to the farthest voter
-	Write     time.Duration // of the log, with its syncs
-	Backoff   int           // 1, or more after overload, or elections that failed or were needless
+	RoundTrip time.Duration // round-trip time to the farthest voter
+	Write     time.Duration // typical duration of a log write, including fsync
+	Backoff   int           // timeout multiplier: 1, or more after overload or after failed or needless elections
 
-	Heartbeat, Election time.Duration // as in Timing
-	Slack               time.Duration // how much longer than on a LAN an answer may take
+	Heartbeat, Election time.Duration // Raft timeouts; see Timing
+	Slack               time.Duration // extra time to allow for a request, compared with a LAN
 }
 
-// withTimeouts fills in the timeouts, given those of a LAN.
+// withTimeouts returns p with its timeouts computed from its measurements. lan has the minimum timeouts, which suit a LAN.
 func (p Pace) withTimeouts(lan Timing) Pace {
 	trip := min(p.RoundTrip, maxRoundTrip)
 	switch p.Mode {
@@ -37,11 +37,11 @@ func (p Pace) withTimeouts(lan Timing) Pace {
 	case state.TimingAuto:
 	}
 	backoff := time.Duration(p.Backoff-1) * lan.Heartbeat
-	p.Heartbeat = max(lan.Heartbeat, lan.heartbeatGap()+heartbeatTrips*trip) + backoff
-	p.Election = max(lan.Election, p.Heartbeat, min(electionWrites*p.Write+2*trip, 2*lan.RPC))
-	p.Slack = requestTrips*trip + 2*backoff
+	p.Heartbeat = max(lan.Heartbeat, lan.heartbeatGap()+roundTripsPerHeartbeat*trip) + backoff
+	p.Election = max(lan.Election, p.Heartbeat, min(diskWritesPerElection*p.Write+2*trip, 2*lan.RPC))
+	p.Slack = roundTripsPerRequest*trip + 2*backoff
 	return p
 }
 
-// heartbeatGap returns the longest time for which a leader sends nothing to a server that has answered.
+// heartbeatGap returns the longest interval between two messages from the leader to a responsive server.
 func (t Timing) heartbeatGap() time.Duration { return t.Heartbeat * 4 / 10 }

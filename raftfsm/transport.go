@@ -27,16 +27,16 @@ var (
 //   - After a failed request for entries it delays the next until the server answers a heartbeat. This avoids raft's
 //     back-off, which grows to 10 s and continues when the server is back.
 //   - It sends the commit index without delay: see commits.
-//   - It gives way to a better candidate: see rivals.
-//   - It lets no heartbeat change the term outside raft's main goroutine: see earlyAnswers.
+//   - It gives way to a better candidate: see preVoteTieBreaker.
+//   - It lets no heartbeat change the term outside raft's main goroutine: see answeredHeartbeats.
 type transport struct {
 	*raft.NetworkTransport
 	pace    time.Duration // longest gap between requests to a responsive server
 	n       *Node
-	rivals  rivals
+	rivals  preVoteTieBreaker
 	votes   *voteGuard
 	commits *commits
-	early   earlyAnswers
+	early   answeredHeartbeats
 	rpcs    chan raft.RPC
 	done    chan struct{} // closed by Close
 	once    sync.Once
@@ -122,7 +122,7 @@ func (t *transport) refuses(rpc raft.RPC) bool {
 			rpc.Respond(&raft.RequestPreVoteResponse{}, errForgotten)
 			return true
 		}
-		t.rivals.hear(c, time.Now())
+		t.rivals.recordRivalRequest(c, time.Now())
 	case *raft.AppendEntriesRequest:
 		t.votes.hear(c.Term)
 	case *raft.InstallSnapshotRequest:
@@ -157,7 +157,7 @@ func (t *transport) AppendEntries(id raft.ServerID, addr raft.ServerAddress, req
 	case err == nil && resp.Term == req.Term:
 		t.note(id, contact{term: req.Term, sent: sent, last: resp.LastLog, took: time.Since(sent)})
 		if heartbeat && time.Since(sent) > t.pace {
-			t.n.pacer.adjust() // the network may just have become slow, and the lease is running out
+			t.n.pacer.adjustTimeouts() // the network may just have become slow, and the lease is running out
 		}
 		if resp.Success && !heartbeat {
 			t.commits.acknowledged(id, addr, req)
@@ -326,7 +326,7 @@ func (t *transport) RequestVote(id raft.ServerID, addr raft.ServerAddress, req *
 	if !t.n.mayCampaign() {
 		return errIneligible
 	}
-	t.n.pacer.adjust() // raft tells its observers nothing of a new term
+	t.n.pacer.adjustTimeouts() // raft tells its observers nothing of a new term
 	return t.NetworkTransport.RequestVote(id, addr, req, resp)
 }
 
@@ -336,10 +336,10 @@ func (t *transport) RequestPreVote(id raft.ServerID, addr raft.ServerAddress, re
 		return errIneligible
 	}
 	asked := time.Now()
-	t.rivals.ask(req)
+	t.rivals.recordOwnRequest(req)
 	err := t.NetworkTransport.RequestPreVote(id, addr, req, resp)
 	if err == nil && resp.Granted {
-		t.n.pacer.preVoteGranted(asked)
+		t.n.pacer.notePreVoteGranted(asked)
 		resp.Granted = !t.rivals.outrankedSince(asked)
 	}
 	return err

@@ -3,30 +3,30 @@ package raftfsm
 import "time"
 
 const (
-	freeSigns    = 2                // before the timeouts back off
-	maxDoublings = 4                // of a LAN's heartbeat timeout
-	forgetAfter  = 30 * time.Second // without a new sign, for each one that is forgotten
+	toleratedInstabilityEvents = 2                // signs of instability that are tolerated before the timeouts grow
+	maxTimeoutDoublings        = 4                // how often the LAN heartbeat timeout may be doubled
+	instabilityDecayInterval   = 30 * time.Second // one sign is forgotten for each such period without a new sign
 )
 
-// unrest counts signs that the timeouts are too short for a reason that round trips do not show, such as overload. The
-// replacement of a dead leader is no such sign, nor is a long time without a quorum.
-type unrest struct {
+// instabilityTracker counts signs that the timeouts are too short for a reason that round trips do not show, such as overload. Replacing a dead
+// leader is no such sign, nor is a long time without a quorum.
+type instabilityTracker struct {
 	signs int
-	last  time.Time // of the last sign
+	last  time.Time // time of the latest sign
 
-	role     role      // as last seen
-	leader   string    // the last that was known
-	lost     time.Time // since when no leader is known; zero while one is
-	electing bool      // a term has begun since then
+	role     role      // this server's Raft role when last observed
+	leader   string    // id of the last known leader
+	lost     time.Time // since when no leader has been known; zero while there is one
+	electing bool      // a new term has begun since the leader was lost
 }
 
-// see notes this server's role.
-func (u *unrest) see(r role, now time.Time) {
+// observeRole records this server's Raft role, and counts a sign of instability for a lost leadership or a failed or needless election.
+func (u *instabilityTracker) observeRole(r role, now time.Time) {
 	newTerm := u.role.Term != 0 && r.Term != u.role.Term
 	deposed := u.role.Leading && !r.Leading
 	falseAlarm := !u.lost.IsZero() && r.Leader != "" && r.Leader == u.leader
 	if deposed || falseAlarm || newTerm && u.electing {
-		u.add(now)
+		u.recordEvent(now)
 	}
 	u.role, u.electing = r, u.electing || newTerm
 	switch {
@@ -37,11 +37,15 @@ func (u *unrest) see(r role, now time.Time) {
 	}
 }
 
-func (u *unrest) add(now time.Time) {
-	u.signs, u.last = min(u.recent(now)+1, freeSigns+maxDoublings), now
+func (u *instabilityTracker) recordEvent(now time.Time) {
+	u.signs, u.last = min(u.recentEventCount(now)+1, toleratedInstabilityEvents+maxTimeoutDoublings), now
 }
 
-func (u *unrest) recent(now time.Time) int { return max(0, u.signs-int(now.Sub(u.last)/forgetAfter)) }
+func (u *instabilityTracker) recentEventCount(now time.Time) int {
+	return max(0, u.signs-int(now.Sub(u.last)/instabilityDecayInterval))
+}
 
-// backoff returns Pace.Backoff.
-func (u *unrest) backoff(now time.Time) int { return 1 << max(0, u.recent(now)-freeSigns) }
+// backoff returns the timeout multiplier for Pace.Backoff.
+func (u *instabilityTracker) backoff(now time.Time) int {
+	return 1 << max(0, u.recentEventCount(now)-toleratedInstabilityEvents)
+}

@@ -8,12 +8,12 @@ const (
 	voteCandidateKey = "LastVoteCand"
 )
 
-// voteStore writes the candidate of a vote before its term. raft writes the term first (hashicorp/raft issue 661). A crash
-// between the two leaves a vote in the new term for an earlier candidate, which raft then grants without comparing logs.
-// In our order, a crash changes only the vote of a term that is over.
+// voteStore writes the candidate of a vote before its term. raft writes the term first (hashicorp/raft issue 661), so a crash between the two writes
+// leaves a vote in the new term for an earlier candidate, which raft then grants without comparing logs. With the order reversed, a crash changes
+// only the vote of a finished term.
 type voteStore struct {
 	raft.StableStore
-	term uint64 // of the vote that raft's main goroutine is writing
+	term uint64 // term of the vote that raft's main goroutine is writing
 }
 
 func (s *voteStore) SetUint64(key []byte, value uint64) error {

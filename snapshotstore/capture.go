@@ -12,22 +12,22 @@ import (
 	"github.com/isonomia-mesh/isonomia/snapshotstore/tree"
 )
 
-// maxWaiting bounds the bytes of new objects that all captures of a store keep in memory. Further ones are stored at once.
-const maxWaiting = 32 << 20
+// maxCaptureBufferBytes limits the new objects that all captures of a store buffer in memory. Further objects are written to disk at once.
+const maxCaptureBufferBytes = 32 << 20
 
-// Capture is a snapshot whose moment is fixed, but which is not stored yet.
+// Capture is a snapshot whose contents are fixed, but not yet written to the store.
 type Capture struct {
 	put   *statePut
 	hold  *Hold
 	files *directory.Captured
 	store tree.Emit
 
-	mu      sync.Mutex
-	waiting [][]byte // plain objects
+	mu       sync.Mutex
+	buffered [][]byte // buffered objects, not yet compressed or encrypted
 }
 
-// CaptureState is the part of PutState for which a directory's writers must stand still: see directory.Capture. It should
-// follow a PutState of the same name, whose scan cache it uses and leaves as it is. The caller must call Close.
+// CaptureState does the part of PutState during which the directory's writers must be paused: see directory.Capture. It should follow a PutState with
+// the same name, whose scan cache it reads but does not update. The caller must call Close.
 func (s *Store) CaptureState(ctx context.Context, dir string, opts StateOptions) (*Capture, error) {
 	dir, err := filepath.Abs(dir)
 	if err != nil {
@@ -47,7 +47,7 @@ func (s *Store) CaptureState(ctx context.Context, dir string, opts StateOptions)
 		put.scan.Has = func(*tree.Entry) bool { return true }
 	}
 	c := &Capture{put: put, hold: s.Hold(), store: put.objects.Emit}
-	put.objects.Emit = c.keep
+	put.objects.Emit = c.bufferObject
 	if c.files, err = directory.Capture(ctx, dir, put.objects, put.scan); err != nil {
 		c.Close()
 		return nil, fmt.Errorf("snapshot %q: %w", dir, err)
@@ -56,10 +56,10 @@ func (s *Store) CaptureState(ctx context.Context, dir string, opts StateOptions)
 	return c, nil
 }
 
-// keep has a new object wait in memory: storing it takes longer, and may wait for the disk.
-func (c *Capture) keep(plain []byte) (ID, error) {
+// bufferObject keeps a new object in memory for now, because storing it is slower and may block on the disk.
+func (c *Capture) bufferObject(plain []byte) (ID, error) {
 	s, size := c.put.s, int64(len(plain))
-	if s.waiting.Load()+size > maxWaiting {
+	if s.waiting.Load()+size > maxCaptureBufferBytes {
 		return c.store(plain)
 	}
 	id := c.put.key.Name(plain)
@@ -70,14 +70,14 @@ func (c *Capture) keep(plain []byte) (ID, error) {
 	plain = bytes.Clone(plain)
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	c.waiting = append(c.waiting, plain)
+	c.buffered = append(c.buffered, plain)
 	return id, nil
 }
 
-// Changed is StateInfo.Changed.
+// Changed returns the number of files that changed while they were being read: see StateInfo.Changed.
 func (c *Capture) Changed() uint64 { return c.files.Changed() }
 
-// Finish stores the snapshot, whatever has become of the directory. If it returns no error, the snapshot is on disk.
+// Finish stores the captured snapshot, even if the directory has changed since. If it returns no error, the snapshot is on disk.
 func (c *Capture) Finish(ctx context.Context) (info StateInfo, err error) {
 	s, name := c.put.s, c.put.opts.Name
 	o, err := s.packs.begin()
@@ -93,7 +93,7 @@ func (c *Capture) Finish(ctx context.Context) (info StateInfo, err error) {
 }
 
 func (c *Capture) finish(ctx context.Context) (StateInfo, error) {
-	for _, plain := range c.waiting {
+	for _, plain := range c.buffered {
 		if _, err := c.store(plain); err != nil {
 			return StateInfo{}, err
 		}
@@ -102,20 +102,20 @@ func (c *Capture) finish(ctx context.Context) (StateInfo, error) {
 	if err != nil {
 		return StateInfo{}, err
 	}
-	if !c.put.s.hasContentOr(ctx, found.Top, c.put.opts.elsewhere()) {
+	if !c.put.s.hasContentHereOrElsewhere(ctx, found.Top, c.put.opts.elsewhere()) {
 		return StateInfo{}, cmp.Or(ctx.Err(), fmt.Errorf("the node's store lost part of the snapshot while it was being taken, so take the snapshot again: %w", ErrMissing))
 	}
 	return c.put.root(ctx, found)
 }
 
-// Close frees the memory and the clones of a capture.
+// Close frees the capture's buffered objects and file clones.
 func (c *Capture) Close() {
 	if c.files != nil {
 		c.files.Close()
 	}
-	for _, plain := range c.waiting {
+	for _, plain := range c.buffered {
 		c.put.s.waiting.Add(-int64(len(plain)))
 	}
-	c.waiting = nil
+	c.buffered = nil
 	c.hold.Release()
 }

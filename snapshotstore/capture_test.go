@@ -144,10 +144,10 @@ func TestCaptureLeavesRoomToOverwrite(t *testing.T) {
 func TestCaptureBoundsItsMemory(t *testing.T) {
 	t.Parallel()
 	dir, s := stateSample(t), stateStore(t, Options{workers: 1})
-	const others = maxWaiting - 1<<20
+	const others = maxCaptureBufferBytes - 1<<20
 	s.waiting.Store(others)
 	c := capture(t, s, dir, StateOptions{})
-	if got := s.waiting.Load(); got == others || got > maxWaiting {
+	if got := s.waiting.Load(); got == others || got > maxCaptureBufferBytes {
 		t.Errorf("%d bytes wait", got)
 	}
 	finishesAs(t, c, plainRoot(t, dir))

@@ -36,7 +36,7 @@ func (s *Store) Collect(ctx context.Context, keep []ID) (removed int, bytes int6
 	s.packs.mu.Lock()
 	cut := s.packs.clock.fence(s.opts.Grace)
 	s.packs.mu.Unlock()
-	live, err := s.mark(ctx, keep)
+	live, err := s.markReachable(ctx, keep)
 	if err != nil {
 		return 0, 0, fmt.Errorf("collect: %w", err)
 	}
@@ -51,7 +51,7 @@ func (s *Store) Collect(ctx context.Context, keep []ID) (removed int, bytes int6
 type collect struct {
 	packs   *packs
 	ctx     context.Context
-	live    *marks
+	live    *reachableSet
 	cut     uint32   // objects that were touched at this tick or later stay
 	only    *slotSet // if not nil, no other objects are removed
 	eager   bool     // no pack is spared for having few dead objects
@@ -282,7 +282,7 @@ func (c *collect) removeEmptied() error {
 }
 
 // forgetAside deletes the saved bytes of a damaged object once its pack is gone and the object is either replaced or no longer needed.
-func (ps *packs) forgetAside(live *marks) error {
+func (ps *packs) forgetAside(live *reachableSet) error {
 	files, err := os.ReadDir(ps.asideDir)
 	if err != nil {
 		return err

@@ -13,47 +13,48 @@ import (
 	"github.com/isonomia-mesh/isonomia/snapshotstore/tree"
 )
 
-// Draft makes a snapshot of streams, which can be read only once. Its steps run one at a time, and the caller must Close it.
+// Draft builds a snapshot from streams that can be read only once. Its methods must be called one at a time, and the caller must Close it.
 type Draft struct {
 	s       *Store
-	by      *sealer
+	sealer  *sealer
 	key     *tree.Key
 	objects *tree.Writer
 	hold    *Hold
 	stored  atomic.Uint64
-	files   map[string]*tree.Entry // of AddFile
-	base    ID                     // what AddTar adds to
-	root    ID                     // of the last step
-	parcel  *parcel                // nil: all chunks are stored
+	files   map[string]*tree.Entry // the files added with AddFile
+	base    ID                     // the snapshot that AddTar extends
+	root    ID                     // the snapshot that the last step produced
+	spill   *spillBatch            // nil unless SpillTo was called, so that all chunks are stored locally
 }
 
-// NewDraft begins a snapshot. key is as in StateOptions.
+// NewDraft begins a snapshot. key is the encryption key, as in StateOptions.
 func (s *Store) NewDraft(key *[32]byte) (_ *Draft, err error) {
 	d := &Draft{s: s, files: map[string]*tree.Entry{}}
-	if d.by, err = s.keys.sealer(key); err != nil {
+	if d.sealer, err = s.keys.sealer(key); err != nil {
 		return nil, err
 	}
-	if d.key, err = s.keys.naming(d.by); err != nil {
+	if d.key, err = s.keys.naming(d.sealer); err != nil {
 		return nil, err
 	}
-	d.objects, d.hold = s.snapshotWriter(d.key, d.by, &d.stored), s.Hold()
+	d.objects, d.hold = s.snapshotWriter(d.key, d.sealer, &d.stored), s.Hold()
 	return d, nil
 }
 
-// Close ends the Draft. The snapshot of its last step stays until Settle.
+// Close releases the Draft. The last snapshot that it produced stays protected from Reclaim until Settle is called.
 func (d *Draft) Close() {
-	d.s.lenders.Delete(d.parcel)
+	d.s.lenders.Delete(d.spill)
 	d.hold.Release()
 }
 
-// AddFile takes the content of a file for Finish, in place of any earlier one. If only write fails, the result is its error as it is.
+// AddFile stores what write produces as the content of the named file for Finish, replacing any earlier content. If only write fails, its error is
+// returned unwrapped.
 func (d *Draft) AddFile(name string, write func(io.Writer) error) error {
 	o, err := d.s.packs.begin()
 	if err != nil {
 		return err
 	}
 	d.files[name] = new(tree.Entry)
-	return o.end(piped(write, func(r io.Reader) error {
+	return o.end(runPiped(write, func(r io.Reader) error {
 		out := d.objects.File()
 		defer out.Close()
 		for {
@@ -66,8 +67,8 @@ func (d *Draft) AddFile(name string, write func(io.Writer) error) error {
 	}))
 }
 
-// piped passes what write produces to read. It returns the error of the one that failed first.
-func piped(write func(io.Writer) error, read func(io.Reader) error) (first error) {
+// runPiped runs write and read concurrently, connected by a pipe. It returns the error of whichever failed first.
+func runPiped(write func(io.Writer) error, read func(io.Reader) error) (first error) {
 	r, w := io.Pipe()
 	var once sync.Once
 	note := func(err error) error {
@@ -79,7 +80,7 @@ func piped(write func(io.Writer) error, read func(io.Reader) error) (first error
 	var writing sync.WaitGroup
 	writing.Go(func() { w.CloseWithError(note(write(w))) })
 	err := note(read(r))
-	if err == nil { // the writer may go on after an archive's end
+	if err == nil { // drain the pipe, because the writer may continue after the end of an archive
 		_, err = io.Copy(io.Discard, r)
 	}
 	r.CloseWithError(err)
@@ -87,9 +88,9 @@ func piped(write func(io.Writer) error, read func(io.Reader) error) (first error
 	return first
 }
 
-// Finish returns the snapshot of a directory that has an empty file for each AddFile. known is as in StateOptions.
+// Finish snapshots dir, in which each file given to AddFile must exist as an empty placeholder. known is as in StateOptions.
 func (d *Draft) Finish(ctx context.Context, dir string, known []ID) (StateInfo, error) {
-	return d.step(ctx, known, func(info *StateInfo) (*tree.SnapshotRoot, error) {
+	return d.replaceSnapshot(ctx, known, func(info *StateInfo) (*tree.SnapshotRoot, error) {
 		found, err := directory.Scan(ctx, dir, d.objects, directory.ScanOptions{Limits: d.s.opts.StateLimits, Now: d.s.opts.Now(), Log: d.s.log, Streamed: d.files})
 		if err != nil {
 			return nil, err
@@ -99,21 +100,21 @@ func (d *Draft) Finish(ctx context.Context, dir string, known []ID) (StateInfo, 
 	})
 }
 
-// Import returns the snapshot of one tar archive.
+// Import creates a snapshot from one tar archive.
 func (d *Draft) Import(ctx context.Context, r io.Reader, opts archive.Options) (StateInfo, error) {
 	return d.importTar(ctx, r, opts, nil)
 }
 
-func (d *Draft) importTar(ctx context.Context, r io.Reader, opts archive.Options, seed entryWalk) (StateInfo, error) {
-	return d.step(ctx, nil, func(info *StateInfo) (*tree.SnapshotRoot, error) {
+func (d *Draft) importTar(ctx context.Context, r io.Reader, opts archive.Options, seed entryWalker) (StateInfo, error) {
+	return d.replaceSnapshot(ctx, nil, func(info *StateInfo) (*tree.SnapshotRoot, error) {
 		got, err := archive.ImportOver(ctx, seed, r, d.objects, opts)
 		info.Read, info.Skipped = got.Read, got.Skipped
 		return got.Root, err
 	})
 }
 
-// step stores the snapshot that build makes, in place of that of the step before. StateInfo.Stored covers all steps.
-func (d *Draft) step(ctx context.Context, known []ID, build func(*StateInfo) (*tree.SnapshotRoot, error)) (info StateInfo, _ error) {
+// replaceSnapshot stores the snapshot that build makes, and discards the Draft's previous one. StateInfo.Stored counts the bytes of all steps so far.
+func (d *Draft) replaceSnapshot(ctx context.Context, known []ID, build func(*StateInfo) (*tree.SnapshotRoot, error)) (info StateInfo, _ error) {
 	o, err := d.s.packs.begin()
 	if err != nil {
 		return info, err
@@ -128,7 +129,7 @@ func (d *Draft) step(ctx context.Context, known []ID, build func(*StateInfo) (*t
 	return info, o.end(err)
 }
 
-// Discard says that nobody wants the snapshot of the last step, so that Reclaim may free it after Close.
+// Discard marks the Draft's last snapshot as unwanted, so that Reclaim may free it after Close.
 func (d *Draft) Discard() {
 	d.s.Settle(d.root)
 	d.root = ID{}

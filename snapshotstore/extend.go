@@ -9,8 +9,8 @@ import (
 	"github.com/isonomia-mesh/isonomia/snapshotstore/tree"
 )
 
-// Extend makes a snapshot of the files of base and those of the tar archive that write produces, which win. A zero base
-// is empty. Of base only the directories are read, unless it has another key: then it is stored anew.
+// Extend creates a snapshot with the files of base, overlaid by the tar archive that write produces. A zero base is empty. Only base's directories
+// are read, unless it was encrypted with another key, in which case it is stored again.
 func (s *Store) Extend(ctx context.Context, base ID, key *[32]byte, write func(io.Writer) error) (StateInfo, error) {
 	d, err := s.NewDraft(key)
 	if err != nil {
@@ -23,8 +23,8 @@ func (s *Store) Extend(ctx context.Context, base ID, key *[32]byte, write func(i
 	return d.AddTar(ctx, write)
 }
 
-// BeginWith gives an empty Draft the files of a snapshot, of which the store needs only the outline. If that has another key,
-// they are read from the tar archive that export writes.
+// BeginWith initializes an empty Draft with the files of the snapshot base, of which the store needs only the metadata (outline). If base uses
+// another key, the files are read from the tar archive that export writes.
 func (d *Draft) BeginWith(ctx context.Context, base ID, export func(io.Writer) error) error {
 	if base.IsZero() {
 		return nil
@@ -43,12 +43,12 @@ func (d *Draft) BeginWith(ctx context.Context, base ID, export func(io.Writer) e
 	return nil
 }
 
-// entryWalk calls each for the entries of a snapshot, as tree.Reader.Walk does.
-type entryWalk = func(each func(string, *tree.Entry) error) error
+// entryWalker calls each for every entry of a snapshot, as tree.Reader.Walk does.
+type entryWalker = func(each func(string, *tree.Entry) error) error
 
-// AddTar returns the snapshot of the files so far and those of the tar archive that write produces, which win.
+// AddTar overlays the tar archive that write produces on the files added so far, and returns the resulting snapshot.
 func (d *Draft) AddTar(ctx context.Context, write func(io.Writer) error) (info StateInfo, err error) {
-	var seed entryWalk
+	var seed entryWalker
 	if !d.base.IsZero() {
 		top, err := d.s.trees.Root(d.base, tree.Snapshot)
 		if err != nil {
@@ -56,7 +56,7 @@ func (d *Draft) AddTar(ctx context.Context, write func(io.Writer) error) (info S
 		}
 		seed = func(each func(string, *tree.Entry) error) error { return d.s.trees.Walk(ctx, ".", top, each) }
 	}
-	err = piped(write, func(r io.Reader) (err error) {
+	err = runPiped(write, func(r io.Reader) (err error) {
 		info, err = d.importTar(ctx, r, archive.Options{Limits: d.s.opts.StateLimits}, seed)
 		return err
 	})

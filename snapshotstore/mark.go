@@ -8,25 +8,25 @@ import (
 	"github.com/isonomia-mesh/isonomia/snapshotstore/tree"
 )
 
-// marks are the objects that are reachable from some roots. They hold while the caller has Store.collecting, because
-// only a collection moves objects. An object that arrives later is not marked, so the caller takes its fence first.
-type marks struct {
+// reachableSet is the result of garbage collection's mark phase. It stays valid while the caller holds Store.collecting, because only a collection
+// moves objects. Objects that arrive later are not marked, so the caller must take its fence (cutoff time) first.
+type reachableSet struct {
 	slotSet
-	// unwanted are the objects that had been moved aside when the marking began, and that no root reaches.
+	// unwanted has the damaged objects that had been moved aside when marking began, and that no root refers to.
 	unwanted map[ID]struct{}
 }
 
-// mark returns all objects that are reachable from the roots through lists and directories in this store.
-func (s *Store) mark(ctx context.Context, keep []ID) (*marks, error) {
+// markReachable returns all objects in this store that are reachable from the roots in keep.
+func (s *Store) markReachable(ctx context.Context, keep []ID) (*reachableSet, error) {
 	s.packs.mu.RLock()
-	live := &marks{unwanted: maps.Clone(s.packs.aside)}
+	live := &reachableSet{unwanted: maps.Clone(s.packs.aside)}
 	s.packs.mu.RUnlock()
-	return live, s.markIn(ctx, live, keep, true)
+	return live, s.addReachable(ctx, live, keep, true)
 }
 
-// markIn adds those objects to live: all, or only the lists and directories.
-func (s *Store) markIn(ctx context.Context, live *marks, keep []ID, chunks bool) error {
-	var expanded slotSet // lists and directories. A chunk may have the same bytes as one of them
+// addReachable adds the objects reachable from keep to live. If chunks is false, it adds only lists and directories, not file data.
+func (s *Store) addReachable(ctx context.Context, live *reachableSet, keep []ID, chunks bool) error {
+	var expanded slotSet // lists and directories already visited; separate from live, because a chunk may have the same bytes
 	var stack []tree.Child
 	for _, root := range keep {
 		stack = append(stack, tree.AnyRoot(root))

@@ -10,10 +10,10 @@ import (
 	"github.com/isonomia-mesh/isonomia/snapshotstore/tree"
 )
 
-var errMeasured = errors.New("enough is known")
+var errMeasureLimitReached = errors.New("enough is known")
 
-// Measure returns how many bytes PutState would add, and writes nothing. It stops once that is more than limit.
-// It needs StateOptions.Name to pass over unchanged files.
+// Measure returns how many bytes PutState would add to the store, without writing anything. It stops once that exceeds limit. StateOptions.Name must
+// be set for it to skip unchanged files.
 func (s *Store) Measure(ctx context.Context, dir string, opts StateOptions, limit int64) (int64, error) {
 	d, err := s.NewDraft(opts.Key)
 	if err != nil {
@@ -30,19 +30,19 @@ func (s *Store) Measure(ctx context.Context, dir string, opts StateOptions, limi
 			return id, nil
 		}
 		if growth.Add(recordHeader+int64(len(s.packs.codec.encode(nil, plain, KeyedNaming)))) > limit {
-			return id, errMeasured
+			return id, errMeasureLimitReached
 		}
 		return id, nil
 	}
 	_, err = directory.Scan(ctx, dir, d.objects, directory.ScanOptions{Limits: s.opts.StateLimits, Now: s.opts.Now(), Log: s.log,
 		Known: cache.Root(), AnyDevice: opts.CacheDir != "", Has: func(e *tree.Entry) bool { return s.hasContent(ctx, e) }})
-	if errors.Is(err, errMeasured) {
+	if errors.Is(err, errMeasureLimitReached) {
 		err = nil
 	}
 	return growth.Load(), err
 }
 
-// Lacking returns the plain bytes of the chunks that an outline names, and the store does not have.
+// Lacking returns the uncompressed size of a snapshot's chunks that are missing from the store. The snapshot's directories and lists must be present.
 func (s *Store) Lacking(ctx context.Context, root ID) (bytes int64, err error) {
 	err = s.eachChunk(ctx, root, func(_ string, l tree.Leaf) error {
 		if !s.packs.touch(l.ID) {

@@ -7,18 +7,18 @@ import (
 	"github.com/isonomia-mesh/isonomia/snapshotstore/tree"
 )
 
-// Types of release 1ccab31 that have moved.
+// Aliases for the types that release 1ccab31 exported from this package.
 //
-// Deprecated: Use the names on the right.
+// Deprecated: Use the types that they refer to.
 type (
 	TreeError = tree.Error
 	Kind      = tree.Kind
 	Xattr     = tree.Xattr
 )
 
-// Constants of release 1ccab31 that have moved.
+// Aliases for the constants that release 1ccab31 exported from this package.
 //
-// Deprecated: Use the names on the right.
+// Deprecated: Use the constants that they refer to.
 const (
 	AvgChunk  = tree.AvgChunk
 	Dir       = tree.Dir
@@ -31,9 +31,9 @@ const (
 	Symlink   = tree.Symlink
 )
 
-// Functions and variables of release 1ccab31 that have moved.
+// Aliases for the functions and variables that release 1ccab31 exported from this package.
 //
-// Deprecated: Use the names on the right.
+// Deprecated: Use the names that they refer to.
 var (
 	ErrChanged         = directory.ErrChanged
 	ErrSpecialFile     = directory.ErrSpecialFile

@@ -11,40 +11,42 @@ import (
 	"github.com/isonomia-mesh/isonomia/snapshotstore/tree"
 )
 
-// Outline is a snapshot of which the store has only the lists and directories. Until Close it lends the chunks: whoever asks
-// the store for one gets it from the files.
+// Outline is a snapshot of which the store has only the metadata (lists and directories), not the file data (chunks). Until Close, the store serves
+// requests for those chunks by reading the original files.
 type Outline struct {
 	StateInfo
 
-	s      *Store
-	dir    *os.Root
-	by     *sealer
-	paths  *paged.Log
-	places *paged.Map // of the chunks: see place
-	missed sync.Map   // the IDs that the files no longer had when they were asked for
+	s         *Store
+	dir       *os.Root
+	sealer    *sealer
+	paths     *paged.Log
+	locations *paged.Map // the chunkLocation of each chunk, by ID
+	missed    sync.Map   // IDs of the chunks that their files no longer contained when requested
 }
 
-// place is where in the files a chunk was seen.
-type place struct {
+// chunkLocation is the file, offset and length at which a chunk was found.
+type chunkLocation struct {
 	at, length uint64
-	path       int64 // in Outline.paths
+	path       int64 // offset of the file's path in Outline.paths
 }
 
 const (
-	lengthBits = 20 // enough for a chunk
-	pathMemory = 1 << 20
+	chunkLengthBits        = 20 // enough for the length of any chunk
+	outlinePathBufferBytes = 1 << 20
 )
 
-func (p place) value() paged.Value { return paged.Value{p.at, uint64(p.path)<<lengthBits | p.length} }
-
-func placeOf(v paged.Value) place {
-	return place{at: v[0], length: v[1] & (1<<lengthBits - 1), path: int64(v[1] >> lengthBits)}
+func (p chunkLocation) encode() paged.Value {
+	return paged.Value{p.at, uint64(p.path)<<chunkLengthBits | p.length}
 }
 
-// PutOutline is PutState without the chunks. It needs StateOptions.Key.
+func decodeChunkLocation(v paged.Value) chunkLocation {
+	return chunkLocation{at: v[0], length: v[1] & (1<<chunkLengthBits - 1), path: int64(v[1] >> chunkLengthBits)}
+}
+
+// PutOutline is like PutState, but stores only the snapshot's metadata, not its chunks. StateOptions.Key is required.
 func (s *Store) PutOutline(ctx context.Context, dir string, opts StateOptions) (_ *Outline, err error) {
-	o := &Outline{s: s, paths: paged.NewLog(s.dir, pathMemory), places: paged.NewMap(s.dir)}
-	if o.by, err = s.keys.sealer(opts.Key); err != nil || o.by == nil {
+	o := &Outline{s: s, paths: paged.NewLog(s.dir, outlinePathBufferBytes), locations: paged.NewMap(s.dir)}
+	if o.sealer, err = s.keys.sealer(opts.Key); err != nil || o.sealer == nil {
 		return nil, errors.Join(ErrNoKey, err)
 	}
 	if o.StateInfo, err = s.putStateWithout(ctx, dir, opts, everyChunk); err != nil {
@@ -57,7 +59,7 @@ func (s *Store) PutOutline(ctx context.Context, dir string, opts StateOptions) (
 			lastPath = path
 			lastAt = o.paths.Append([]byte(path))
 		}
-		o.places.Add(l.ID, place{at: l.At, length: l.Bytes, path: lastAt}.value())
+		o.locations.Add(l.ID, chunkLocation{at: l.At, length: l.Bytes, path: lastAt}.encode())
 		return nil
 	})
 	if err != nil {
@@ -72,28 +74,29 @@ func (s *Store) PutOutline(ctx context.Context, dir string, opts StateOptions) (
 
 func everyChunk(ID) bool { return true }
 
-// Close ends the lending. The Outline stays usable as StateOptions.Over.
+// Close stops serving chunks from the original files. The Outline can still be used as StateOptions.Over.
 func (o *Outline) Close() {
 	o.s.lenders.Delete(o)
 	o.paths.Close()
-	_ = o.dir.Close() // nothing was written
+	_ = o.dir.Close() // the directory was only read
 }
 
-// lend returns a chunk if its file still has it. The hash decides, so it does not matter what a service has put at that path.
+// lend reads a chunk from its original file, if the file still contains it. The hash is verified, so it does not matter what a service has since put
+// at that path.
 func (o *Outline) lend(id ID, in *tree.Scratch) (stored, plain []byte, ok bool) {
-	v, ok := o.places.Get(id)
+	v, ok := o.locations.Get(id)
 	if !ok {
 		return nil, nil, false
 	}
-	plain, err := o.read(placeOf(v), in)
-	if err != nil || o.by.name.Name(plain) != id {
+	plain, err := o.readChunk(decodeChunkLocation(v), in)
+	if err != nil || o.sealer.name.Name(plain) != id {
 		o.missed.Store(id, nil)
 		return nil, nil, false
 	}
-	return o.by.seal(nil, o.s.packs.codec.encode(nil, plain, KeyedNaming)), plain, true
+	return o.sealer.seal(nil, o.s.packs.codec.encode(nil, plain, KeyedNaming)), plain, true
 }
 
-func (o *Outline) read(p place, in *tree.Scratch) ([]byte, error) {
+func (o *Outline) readChunk(p chunkLocation, in *tree.Scratch) ([]byte, error) {
 	path, err := o.paths.At(p.path)
 	if err != nil {
 		return nil, err
@@ -108,13 +111,13 @@ func (o *Outline) read(p place, in *tree.Scratch) ([]byte, error) {
 	return plain, err
 }
 
-func (o *Outline) covers(id ID) bool {
+func (o *Outline) canServeChunk(id ID) bool {
 	_, missed := o.missed.Load(id)
-	return !missed && o.places.Has(id)
+	return !missed && o.locations.Has(id)
 }
 
-// hasContentOr is hasContent for a file whose chunks may be elsewhere.
-func (s *Store) hasContentOr(ctx context.Context, e *tree.Entry, elsewhere func(ID) bool) bool {
+// hasContentHereOrElsewhere is like hasContent, but also accepts chunks for which elsewhere returns true.
+func (s *Store) hasContentHereOrElsewhere(ctx context.Context, e *tree.Entry, elsewhere func(ID) bool) bool {
 	w := s.walk(e.Children(tree.Snapshot)...)
 	w.elsewhere = elsewhere
 	missing, err := w.next(ctx, 1)

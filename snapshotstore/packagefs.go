@@ -14,11 +14,11 @@ import (
 	"github.com/isonomia-mesh/isonomia/snapshotstore/tree"
 )
 
-// maxLinks bounds the symlinks in one path, as Linux does.
-const maxLinks = 40
+// maxSymlinksPerPath has the same value as the limit in Linux.
+const maxSymlinksPerPath = 40
 
-// PackageFS returns the files of a package without unpacking it, for one goroutine. Symlinks are followed. Read
-// directories with fs.ReadDir. The Sys of a FileInfo is its *tree.Entry.
+// PackageFS returns the files of a package without unpacking it. It is not safe for concurrent use. Symlinks are followed. Read directories with
+// fs.ReadDir. The Sys of a FileInfo is its *tree.Entry.
 func (s *Store) PackageFS(ctx context.Context, root ID) (fs.FS, error) {
 	top, err := s.trees.Root(root, tree.Package)
 	if err != nil {
@@ -31,7 +31,7 @@ type packageFS struct {
 	ctx   context.Context
 	store *Store
 	top   *tree.Entry
-	dirs  map[*tree.Entry][]*tree.Entry // those that were read, each in name order
+	dirs  map[*tree.Entry][]*tree.Entry // cache of the directories read so far, each sorted by name
 }
 
 func (p *packageFS) entries(dir *tree.Entry) ([]*tree.Entry, error) {
@@ -61,11 +61,11 @@ func (p *packageFS) find(name string, links int) (*tree.Entry, error) {
 			return nil, err
 		}
 		i, found := slices.BinarySearchFunc(all, part, func(e *tree.Entry, name string) int { return strings.Compare(e.Name, name) })
-		if !found || links > maxLinks {
+		if !found || links > maxSymlinksPerPath {
 			return nil, &fs.PathError{Op: "open", Path: name, Err: fs.ErrNotExist}
 		}
 		if at = all[i]; at.Kind == tree.Symlink {
-			parts[n] = at.Target // ".." stands only at its beginning: see tree.CheckTarget
+			parts[n] = at.Target // joining is safe, because ".." can only start a link target: see tree.CheckTarget
 			return p.find(path.Join(parts...), links+1)
 		}
 	}
@@ -108,7 +108,7 @@ type packageFile struct {
 	entry *tree.Entry
 	next  func() ([]byte, error, bool)
 	stop  func()
-	rest  []byte // of the current chunk
+	rest  []byte // unread bytes of the current chunk
 }
 
 func (f *packageFile) Stat() (fs.FileInfo, error) { return entryInfo{f.entry}, nil }

@@ -8,7 +8,7 @@ import (
 	"github.com/isonomia-mesh/isonomia/snapshotstore/directory"
 )
 
-// PreviewState returns what PutState and CaptureState would have to read of a directory: see directory.PreviewOf.
+// PreviewState estimates how much of a directory PutState and CaptureState would have to read: see directory.PreviewOf.
 func (s *Store) PreviewState(ctx context.Context, dir string, opts StateOptions, maxEntries uint64, deadline time.Time) (directory.Preview, error) {
 	put, err := s.newStatePut(ctx, opts, nil)
 	if err != nil {
@@ -22,7 +22,7 @@ func (s *Store) PreviewState(ctx context.Context, dir string, opts StateOptions,
 	return directory.PreviewOf(ctx, dir, put.objects, put.scan, maxEntries, deadline)
 }
 
-// StoredSize returns the bytes that a chunk would take in a pack.
+// StoredSize returns the bytes that a chunk would occupy in a pack file, after compression.
 func (s *Store) StoredSize(plain []byte) int {
 	return recordHeader + indexEntry + len(s.packs.codec.encode(nil, plain, KeyedNaming))
 }

@@ -8,22 +8,22 @@ import (
 	"time"
 )
 
-// Retained tells Reclaim what stays.
+// Retained tells Reclaim which packages and snapshots to keep.
 type Retained struct {
 	Trees    []ID
-	Outlines []ID // snapshots that are safe elsewhere: only their lists and directories stay
-	// GivenUp are the only packages that go, and only as far as they were last used before Since.
+	Outlines []ID // snapshots that are stored elsewhere; only their lists and directories are kept
+	// GivenUp lists the only packages that may be deleted, and only their objects that were last used before Since.
 	GivenUp []ID
 	Since   Moment
 }
 
-// Reclaim is Collect without the grace time, for a disk that needs room. In place of that time it spares each new snapshot
-// until Settle. It calls retained once it has noted those, so that a snapshot that is settled meanwhile is in one of both.
+// Reclaim is like Collect without the grace period, for a disk that is running out of space. Instead, it protects each new snapshot until Settle is
+// called. It calls retained after listing those snapshots, so a snapshot that is settled in between is in one of the two lists.
 func (s *Store) Reclaim(ctx context.Context, retained func() (Retained, error)) (freed int64, err error) {
 	s.packs.mu.Lock()
 	cut := s.packs.clock.fence(0)
 	s.packs.mu.Unlock()
-	fresh := s.unsettled.since(s.opts.Now().Add(-s.opts.Grace))
+	fresh := s.unsettled.createdSince(s.opts.Now().Add(-s.opts.Grace))
 	keep, err := retained()
 	if err != nil {
 		return 0, err
@@ -42,14 +42,14 @@ func (s *Store) reclaim(ctx context.Context, keep Retained, cut uint32) error {
 	if err := s.packs.writable(); err != nil {
 		return err
 	}
-	live, err := s.mark(ctx, keep.Trees)
+	live, err := s.markReachable(ctx, keep.Trees)
 	if err != nil {
 		return err
 	}
-	if err := s.markIn(ctx, live, keep.Outlines, false); err != nil {
+	if err := s.addReachable(ctx, live, keep.Outlines, false); err != nil {
 		return err
 	}
-	givenUp, err := s.mark(ctx, keep.GivenUp)
+	givenUp, err := s.markReachable(ctx, keep.GivenUp)
 	if err != nil {
 		return err
 	}
@@ -68,36 +68,35 @@ func (s *Store) reclaim(ctx context.Context, keep Retained, cut uint32) error {
 	return c.run()
 }
 
-// Settle says of a snapshot that this store has made that the caller has recorded it, or does not want it. Without that, Reclaim
-// spares it for the grace time.
+// Settle tells the store that the caller has recorded a new snapshot, or does not want it. Until then, Reclaim spares it for the grace period.
 func (s *Store) Settle(root ID) { s.unsettled.remove(root) }
 
-// unsettled has the new snapshots. A root is in it as often as it was made.
-type unsettled struct {
+// pendingSnapshots lists the new snapshots for which Settle has not been called. A root appears once for each time that it was created.
+type pendingSnapshots struct {
 	mu    sync.Mutex
-	roots []madeRoot
+	roots []pendingSnapshot
 }
 
-type madeRoot struct {
+type pendingSnapshot struct {
 	root ID
 	at   time.Time
 }
 
-func (u *unsettled) add(root ID, now time.Time, grace time.Duration) {
+func (u *pendingSnapshots) add(root ID, now time.Time, grace time.Duration) {
 	u.mu.Lock()
 	defer u.mu.Unlock()
-	u.roots = append(slices.DeleteFunc(u.roots, func(m madeRoot) bool { return now.Sub(m.at) > grace }), madeRoot{root, now})
+	u.roots = append(slices.DeleteFunc(u.roots, func(m pendingSnapshot) bool { return now.Sub(m.at) > grace }), pendingSnapshot{root, now})
 }
 
-func (u *unsettled) remove(root ID) {
+func (u *pendingSnapshots) remove(root ID) {
 	u.mu.Lock()
 	defer u.mu.Unlock()
-	if i := slices.IndexFunc(u.roots, func(m madeRoot) bool { return m.root == root }); i >= 0 {
+	if i := slices.IndexFunc(u.roots, func(m pendingSnapshot) bool { return m.root == root }); i >= 0 {
 		u.roots = slices.Delete(u.roots, i, i+1)
 	}
 }
 
-func (u *unsettled) since(t time.Time) (roots []ID) {
+func (u *pendingSnapshots) createdSince(t time.Time) (roots []ID) {
 	u.mu.Lock()
 	defer u.mu.Unlock()
 	for _, m := range u.roots {

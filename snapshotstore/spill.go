@@ -9,92 +9,92 @@ import (
 	"github.com/isonomia-mesh/isonomia/snapshotstore/tree"
 )
 
-// parcelBytes bounds the memory of a Draft that spills.
-const parcelBytes = 16 << 20
+// spillBatchBytes limits the memory in which a Draft buffers chunks that do not fit into the store.
+const spillBatchBytes = 16 << 20
 
-// Spill says what a Draft does with the chunks that have no room in the store. They wait in memory until they fill a parcel, which
-// is a snapshot with a file for each. The store lends a parcel during Send, and the chunks after the last one until Close.
+// Spill says how a Draft sends away the chunks that do not fit into the store. They are buffered in memory until they fill a batch (parcel), which is
+// a snapshot with one file per chunk. The store serves a batch's chunks during Send, and the chunks after the last batch until Close.
 type Spill struct {
-	// Begins is asked before each chunk that the store lacks, until it says yes. It gets the bytes that the Draft has stored.
-	// Only an encrypted snapshot can spill.
+	// Begins is called before each new chunk until it returns true, which starts the spilling. It receives the bytes that the Draft has stored so
+	// far. Only an encrypted snapshot can spill.
 	Begins func(stored int64) (bool, error)
-	// Send returns once the receiver has a parcel.
+	// Send transfers one batch of chunks, and returns once the receiver has it.
 	Send func(parcel ID) error
-	// Sent, unless it is zero, is a snapshot that the receiver has. The chunks that its outline names here are left out.
+	// Sent, unless it is zero, is a snapshot that the receiver already has. Its chunks are not sent again, if this store has its metadata.
 	Sent ID
 }
 
-// parcel has the chunks that have spilled and are not sent yet.
-type parcel struct {
+// spillBatch buffers the chunks that did not fit into the store and have not been sent yet.
+type spillBatch struct {
 	Spill
 	d    *Draft
-	lent sync.Map // objects as they would be stored, by ID
+	lent sync.Map // buffered objects in their stored form, by ID
 
-	mu     sync.Mutex // guards what follows; held during Send, so that the streams wait
-	sent   *paged.Map // nil until the spill begins
+	mu     sync.Mutex // guards the fields below; held during Send, so that the input streams wait
+	sent   *paged.Map // the chunks that the receiver has; nil until spilling begins
 	chunks []tree.Ref
 	bytes  int
 	failed error
 }
 
-// SpillTo must be called before the first step, if at all.
+// SpillTo makes the Draft send away the chunks that do not fit into the store. It must be called before any data is added.
 func (d *Draft) SpillTo(ctx context.Context, to Spill) {
-	p := &parcel{Spill: to, d: d}
-	d.parcel, d.objects.EmitChunk = p, func(plain []byte) (ID, error) { return p.take(ctx, plain) }
+	p := &spillBatch{Spill: to, d: d}
+	d.spill, d.objects.EmitChunk = p, func(plain []byte) (ID, error) { return p.storeOrSpillChunk(ctx, plain) }
 	d.s.lenders.Store(p, nil)
 }
 
-func (p *parcel) take(ctx context.Context, plain []byte) (ID, error) {
+func (p *spillBatch) storeOrSpillChunk(ctx context.Context, plain []byte) (ID, error) {
 	id, packs := p.d.key.Name(plain), p.d.s.packs
 	if packs.touch(id) {
 		return id, nil
 	}
-	switch spills, known, err := p.route(ctx, id); {
+	switch spills, known, err := p.routeChunk(ctx, id); {
 	case err != nil || known:
 		return id, err
 	case spills:
-		return id, p.add(tree.Ref{ID: id, Totals: Totals{Bytes: uint64(len(plain))}}, p.seal(plain))
+		return id, p.add(tree.Ref{ID: id, Totals: Totals{Bytes: uint64(len(plain))}}, p.encodeAndEncrypt(plain))
 	}
-	n, err := packs.putSealed(id, plain, KeyedNaming, p.d.by)
+	n, err := packs.putSealed(id, plain, KeyedNaming, p.d.sealer)
 	p.d.stored.Add(uint64(n))
 	return id, err
 }
 
-// route reports whether a chunk spills, and whether the receiver has it already.
-func (p *parcel) route(ctx context.Context, id ID) (spills, known bool, _ error) {
+// routeChunk reports whether a chunk must be sent away instead of stored, and whether the receiver already has it.
+func (p *spillBatch) routeChunk(ctx context.Context, id ID) (spills, known bool, _ error) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	if p.sent == nil && p.failed == nil {
-		p.failed = p.beginIfDue(ctx)
+		p.failed = p.startSpillingIfNeeded(ctx)
 	}
 	return p.sent != nil, p.sent != nil && p.sent.Has(id), p.failed
 }
 
-func (p *parcel) beginIfDue(ctx context.Context) error {
+func (p *spillBatch) startSpillingIfNeeded(ctx context.Context) error {
 	if due, err := p.Begins(int64(p.d.stored.Load())); err != nil || !due {
 		return err
 	}
-	if p.d.by == nil {
+	if p.d.sealer == nil {
 		return ErrNoKey
 	}
 	p.sent = paged.NewMap(p.d.s.dir)
-	_ = p.d.s.eachChunk(ctx, p.Sent, func(_ string, l tree.Leaf) error { // without its outline, more is sent
+	_ = p.d.s.eachChunk(ctx, p.Sent, func(_ string, l tree.Leaf) error { // ignore errors: without that snapshot's metadata, more chunks are sent
 		p.sent.Add(l.ID, paged.Value{})
 		return nil
 	})
 	return nil
 }
 
-func (p *parcel) seal(plain []byte) []byte {
-	return p.d.by.seal(nil, p.d.s.packs.codec.encode(nil, plain, KeyedNaming))
+func (p *spillBatch) encodeAndEncrypt(plain []byte) []byte {
+	return p.d.sealer.seal(nil, p.d.s.packs.codec.encode(nil, plain, KeyedNaming))
 }
 
-func (p *parcel) add(chunk tree.Ref, stored []byte) error {
+func (p *spillBatch) add(chunk tree.Ref, stored []byte) error {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	p.lent.Store(chunk.ID, stored)
 	p.chunks = append(p.chunks, chunk)
-	if p.bytes += len(stored); p.bytes >= parcelBytes && p.failed == nil {
+	if p.bytes += len(stored); p.bytes >= spillBatchBytes && p.failed == nil {
 		p.failed = p.send()
 		p.lent.Clear()
 		p.chunks, p.bytes = nil, 0
@@ -102,10 +102,10 @@ func (p *parcel) add(chunk tree.Ref, stored []byte) error {
 	return p.failed
 }
 
-func (p *parcel) send() error {
+func (p *spillBatch) send() error {
 	objects := tree.NewSnapshot(1, p.d.key, func(plain []byte) (ID, error) {
 		id := p.d.key.Name(plain)
-		p.lent.Store(id, p.seal(plain))
+		p.lent.Store(id, p.encodeAndEncrypt(plain))
 		return id, nil
 	})
 	dir := objects.Dir()
@@ -125,7 +125,7 @@ func (p *parcel) send() error {
 	return p.Send(root)
 }
 
-func (p *parcel) lend(id ID, in *tree.Scratch) (stored, plain []byte, ok bool) {
+func (p *spillBatch) lend(id ID, in *tree.Scratch) (stored, plain []byte, ok bool) {
 	found, ok := p.lent.Load(id)
 	if !ok {
 		return nil, nil, false

@@ -38,12 +38,12 @@ func text(content string, then error) func(io.Writer) error {
 func TestAStreamSpillsInParcels(t *testing.T) {
 	t.Parallel()
 	const room = 1 << 20
-	here, far, rows := lendingStore(t), lendingStore(t), noise(1, parcelBytes+4*room)
+	here, far, rows := lendingStore(t), lendingStore(t), noise(1, spillBatchBytes+4*room)
 	info, parcels := spillOf(t, here, far, rows, room, ID{})
 	if kept := here.Stats().Disk; parcels != 1 || kept < room || kept > 2*room {
 		t.Errorf("%d parcels, and %d bytes in the store", parcels, kept)
 	}
-	if lacking, err := here.Lacking(t.Context(), info.Root); err != nil || lacking < parcelBytes+2*room || lacking > parcelBytes+4*room-room/2 {
+	if lacking, err := here.Lacking(t.Context(), info.Root); err != nil || lacking < spillBatchBytes+2*room || lacking > spillBatchBytes+4*room-room/2 {
 		t.Errorf("the store lacks %d bytes: %v", lacking, err)
 	}
 	written, err := far.PutState(t.Context(), files(t, map[string]string{"rows": rows, "schema": "small"}), StateOptions{Key: &streamedKey, Quiet: true})

@@ -52,7 +52,7 @@ func (o StateOptions) elsewhere() func(ID) bool {
 	if o.Over == nil {
 		return nil
 	}
-	return o.Over.covers
+	return o.Over.canServeChunk
 }
 
 // StateInfo describes a snapshot.
@@ -123,7 +123,7 @@ func (s *Store) newStatePut(ctx context.Context, opts StateOptions, elsewhere fu
 	p.scan = directory.ScanOptions{Limits: s.opts.StateLimits, Now: s.opts.Now(), Quiet: opts.Quiet, Salvage: opts.Salvage, Log: s.log,
 		AnyDevice: opts.CacheDir != "", RoomToClone: opts.RoomToClone, Visit: opts.Visit, TempDir: s.dir, Trees: s.trees, HasChunk: s.packs.touch, Has: func(e *tree.Entry) bool { return s.hasContent(ctx, e) }}
 	if elsewhere != nil {
-		p.scan.Has = func(e *tree.Entry) bool { return s.hasContentOr(ctx, e, elsewhere) }
+		p.scan.Has = func(e *tree.Entry) bool { return s.hasContentHereOrElsewhere(ctx, e, elsewhere) }
 		p.scan.HasChunk = func(id ID) bool { return elsewhere(id) || s.packs.touch(id) }
 		p.objects.EmitChunk = func(plain []byte) (ID, error) {
 			if id := key.Name(plain); elsewhere(id) {

@@ -87,7 +87,7 @@ type Store struct {
 
 	collecting sync.Mutex // one Collect at a time; it is locked before the mutexes of packs
 	latest     latest
-	unsettled  unsettled
+	unsettled  pendingSnapshots
 	waiting    atomic.Int64 // bytes that captures keep in memory
 	lenders    sync.Map     // each key is a lender
 }

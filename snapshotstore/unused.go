@@ -10,10 +10,10 @@ import (
 	"github.com/isonomia-mesh/isonomia/snapshotstore/tree"
 )
 
-// A Moment orders the uses of a store's objects. A later one is greater.
+// A Moment is a timestamp on the store's own clock, which records when objects were last used. A later moment is greater.
 type Moment uint32
 
-// Now returns a moment that is not after any future use of an object.
+// Now returns the store's current time. No future use of an object will have an earlier timestamp.
 func (s *Store) Now() Moment { return Moment(s.packs.clock.tick()) }
 
 // Fence is like Now, but the moment is also after every past use. Each call advances the store's clock by a second.
@@ -21,9 +21,9 @@ func (s *Store) Fence() Moment { return Moment(s.packs.clock.fence(0)) }
 
 // UnusedPackage is a package that CollectPackages found.
 type UnusedPackage struct {
-	Root  ID       // zero for the objects that belong to no directory, as after an interrupted upload
-	Names []string // in its top directory; none if that is very large
-	Bytes int64    // stored; an object that several of them share counts for the first
+	Root  ID       // zero for leftover objects that belong to no directory, as after an interrupted upload
+	Names []string // entries of the package's top directory; empty if that directory is very large
+	Bytes int64    // stored size; an object shared by several unused packages counts for the first
 }
 
 // CollectPackages removes the packages that are not reachable from keep and were last used before since, and returns
@@ -33,10 +33,10 @@ func (s *Store) CollectPackages(ctx context.Context, keep []ID, since Moment, dr
 	s.collecting.Lock()
 	defer s.collecting.Unlock()
 	s.packs.mu.Lock()
-	cut := max(uint32(since), s.packs.clock.fence(s.opts.Grace)) // nothing is spared beyond the grace time
+	cut := max(uint32(since), s.packs.clock.fence(s.opts.Grace)) // objects older than the grace period are never protected
 	cut = min(cut, s.packs.clock.fence(0))
 	s.packs.mu.Unlock()
-	live, err := s.mark(ctx, keep)
+	live, err := s.markReachable(ctx, keep)
 	if err != nil {
 		return nil, fmt.Errorf("collect packages: %w", err)
 	}
@@ -49,7 +49,7 @@ func (s *Store) CollectPackages(ctx context.Context, keep []ID, since Moment, dr
 			chosen.add(o.slot)
 		}
 	}
-	unused, err := s.packagesAmong(ctx, dead)
+	unused, err := s.groupObjectsByPackage(ctx, dead)
 	if err != nil || dryRun || len(chosen) == 0 {
 		return unused, err
 	}
@@ -60,9 +60,9 @@ func (s *Store) CollectPackages(ctx context.Context, keep []ID, since Moment, dr
 	return unused, c.run()
 }
 
-// packagesAmong groups objects by package, and consumes the map. The store keeps no list of roots: a root is a
-// directory that no other of the objects refers to.
-func (s *Store) packagesAmong(ctx context.Context, objects map[ID]loc) ([]UnusedPackage, error) {
+// groupObjectsByPackage groups objects by package, and empties the map. The store keeps no list of roots, so a root is any directory that none of the
+// other objects refers to.
+func (s *Store) groupObjectsByPackage(ctx context.Context, objects map[ID]loc) ([]UnusedPackage, error) {
 	children, roots := map[ID][]tree.Child{}, map[ID][]string{}
 	for id := range objects {
 		if err := ctx.Err(); err != nil {
@@ -70,11 +70,11 @@ func (s *Store) packagesAmong(ctx context.Context, objects map[ID]loc) ([]Unused
 		}
 		plain, err := s.Get(id)
 		if err != nil {
-			continue // a damaged object goes without a name
+			continue // a damaged object is counted, but not attributed to a package
 		}
 		o, err := tree.Decode(plain)
 		if err != nil {
-			continue // a chunk
+			continue // not a tree object, so it is a chunk
 		}
 		children[id] = o.Children()
 		if o.Kind == tree.Directory {

@@ -93,7 +93,7 @@ func (a *address) set(s Spec) {
 	a.mu.Lock()
 	defer a.mu.Unlock()
 	a.spec = s
-	a.arrangeDatagrams()
+	a.updateUDPListeners()
 	a.look(firstLook)
 }
 
@@ -189,7 +189,7 @@ func (a *address) look(pause time.Duration) {
 	if a.closed {
 		return
 	}
-	a.refuseAll(func(c held) bool { return !a.admits(visitOf(c)) })
+	a.refuseAll(func(c held) bool { return !a.admitsClient(clientArrivalOf(c)) })
 	unsettled := a.find()
 	if len(a.leading) == 0 && len(a.held)+a.asking > 0 {
 		a.wakeOne()

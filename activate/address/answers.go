@@ -8,11 +8,11 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// diagInfo is the attribute INET_DIAG_INFO, which has a struct tcp_info.
-const diagInfo = 2
+// inetDiagInfo is the netlink attribute INET_DIAG_INFO, which contains a struct tcp_info.
+const inetDiagInfo = 2
 
-// AnsweredWithin reports whether an open TCP connection with one of the local ports has lately sent data.
-// It looks at the network namespace of the calling thread.
+// AnsweredWithin reports whether an open TCP connection on one of the local ports has sent data within span. It looks at the network namespace of the
+// calling thread.
 func AnsweredWithin(span time.Duration, ports []int) (answered bool, err error) {
 	s := sockets{withInfo: true}
 	defer s.close()
@@ -26,14 +26,14 @@ func AnsweredWithin(span time.Duration, ports []int) (answered bool, err error) 
 	return answered, err
 }
 
-// readInfo takes what it needs from the attributes that follow a struct inet_diag_msg.
-func (c *socket) readInfo(attributes []byte) {
+// parseTCPInfo reads when the socket last sent data, from the netlink attributes that follow a struct inet_diag_msg.
+func (c *socket) parseTCPInfo(attributes []byte) {
 	for len(attributes) >= unix.SizeofRtAttr {
 		size := int(binary.NativeEndian.Uint16(attributes))
 		if size < unix.SizeofRtAttr || size > len(attributes) {
 			return
 		}
-		if binary.NativeEndian.Uint16(attributes[2:]) == diagInfo {
+		if binary.NativeEndian.Uint16(attributes[2:]) == inetDiagInfo {
 			var info unix.TCPInfo
 			copy(unsafe.Slice((*byte)(unsafe.Pointer(&info)), unix.SizeofTCPInfo), attributes[unix.SizeofRtAttr:size])
 			c.hasSent = info.Data_segs_out > 0

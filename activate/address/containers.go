@@ -8,26 +8,26 @@ import (
 	"github.com/isonomia-mesh/isonomia/internal/net/routing"
 )
 
-// Gateway leads into the network of a container.
+// Gateway gives access to the network of a container.
 type Gateway interface {
 	// Inside calls f in the container's network namespace.
 	Inside(f func())
-	// Dial connects to a port there, for a client.
+	// Dial connects to a port of the container, which sees client as the source address.
 	Dial(ctx context.Context, datagrams bool, client netip.Addr, port uint16) (net.Conn, error)
-	// Join relays in the background, and calls done at the end.
+	// Join relays between a and b in the background, and calls done when the connection has ended.
 	Join(ctx context.Context, a, b net.Conn, done func())
 }
 
-// container is a start with a network of its own. Its instance ports only name the ports inside.
-type container struct {
+// containerTarget is a running instance with its own network namespace. Its instance ports are only labels for the ports inside the container.
+type containerTarget struct {
 	Gateway
-	inside  map[int]uint16 // by instance port
+	inside  map[int]uint16 // the port inside the container, by instance port
 	sockets sockets
 }
 
-// AddContainer says that a start is reached through a gateway, at the ports that its program says.
+// AddContainer registers that the run with the given id is a container, which is reached through g at the ports that its program listens on.
 func (t *Table) AddContainer(id string, g Gateway, ports []Own) {
-	c := &container{Gateway: g, inside: map[int]uint16{}}
+	c := &containerTarget{Gateway: g, inside: map[int]uint16{}}
 	for _, p := range ports {
 		c.inside[p.Gets] = uint16(p.Says)
 	}
@@ -37,39 +37,39 @@ func (t *Table) AddContainer(id string, g Gateway, ports []Own) {
 // RemoveContainer undoes AddContainer.
 func (t *Table) RemoveContainer(id string) {
 	if c, ok := t.containers.LoadAndDelete(id); ok {
-		c.(*container).sockets.close()
+		c.(*containerTarget).sockets.close()
 	}
 }
 
-// container returns nil for a start in the machine's network.
-func (t *Table) container(id string) *container {
+// containerByID returns the container with the given id, or nil for a process in the machine's network.
+func (t *Table) containerByID(id string) *containerTarget {
 	found, _ := t.containers.Load(id)
-	c, _ := found.(*container)
+	c, _ := found.(*containerTarget)
 	return c
 }
 
-// withSockets calls f with the sockets among which a target's is, and its address there.
+// withSockets calls f with the socket list of the target's network namespace, and the target's address in that namespace.
 func (a *address) withSockets(to Target, f func(*sockets, netip.AddrPort)) {
-	c := a.t.container(to.ID)
+	c := a.t.containerByID(to.ID)
 	if c == nil {
 		f(a.t.sockets, a.behind(to.Port))
 		return
 	}
 	c.sockets.files.Store(a.t.sockets.files.Load())
 	c.Inside(func() { f(&c.sockets, netip.AddrPortFrom(routing.ContainerAddress, c.inside[to.Port])) })
-	if a.t.container(to.ID) != c { // f may have opened what RemoveContainer had closed
+	if a.t.containerByID(to.ID) != c { // the container was removed meanwhile, and f may have reopened what RemoveContainer closed
 		c.sockets.close()
 	}
 }
 
-// receives reports whether a target has a UDP socket.
-func (a *address) receives(to Target) (ok bool) {
+// listensOnUDP reports whether a target has a UDP socket at its port.
+func (a *address) listensOnUDP(to Target) (ok bool) {
 	a.withSockets(to, func(s *sockets, at netip.AddrPort) { ok = s.receiver(at) })
 	return ok
 }
 
 func (a *address) dialUDP(ctx context.Context, client netip.Addr, to Target) (*net.UDPConn, error) {
-	c := a.t.container(to.ID)
+	c := a.t.containerByID(to.ID)
 	if c == nil {
 		return net.DialUDP("udp", nil, net.UDPAddrFromAddrPort(a.behind(to.Port)))
 	}
@@ -78,8 +78,8 @@ func (a *address) dialUDP(ctx context.Context, client netip.Addr, to Target) (*n
 	return udp, err
 }
 
-// carry relays a connection to a container. Unlike others, it survives an upgrade of the keeper. Called with mu held.
-func (a *address) carry(to *container, client held, near net.Conn) {
+// relayToContainer relays a client connection to a container. Unlike other relays, it survives an upgrade of the keeper. The caller must hold a.mu.
+func (a *address) relayToContainer(to *containerTarget, client held, near net.Conn) {
 	a.carried++
 	a.t.work.Add(1)
 	to.Join(a.t.ctx, client.stream, near, func() {
@@ -91,8 +91,8 @@ func (a *address) carry(to *container, client held, near net.Conn) {
 	})
 }
 
-// connections counts those that others have made to any port of the container.
-func (c *container) connections() (n int) {
+// countInboundConnections counts the open TCP connections that clients have made to any port of the container.
+func (c *containerTarget) countInboundConnections() (n int) {
 	c.Inside(func() {
 		for _, file := range listed("tcp") {
 			listens := map[uint16]bool{}

@@ -51,7 +51,7 @@ func (t *Table) Freeze() (busy string, thaw func()) {
 		a.mu.Lock()
 		frozen = append(frozen, a)
 		flows := 0
-		if !slices.ContainsFunc(a.spec.Targets, func(to Target) bool { return t.container(to.ID) != nil }) {
+		if !slices.ContainsFunc(a.spec.Targets, func(to Target) bool { return t.containerByID(to.ID) != nil }) {
 			flows = a.flows()
 		}
 		if n := len(a.slots) + a.relayed + flows; n > 0 {

@@ -22,7 +22,7 @@ func TestEachProtocolGoesToItsOwnService(t *testing.T) {
 	b.set(0, target("wrong-tcp", 20001, state.UDP), target("wrong-udp", 20002, state.TCP, "LISTEN=datagrams"))
 	targets := b.List()[0].Targets
 	b.await("the first two listen", func() string {
-		if !b.addresses[net.JoinHostPort(b.host, "8000")].receives(targets[1]) {
+		if !b.addresses[net.JoinHostPort(b.host, "8000")].listensOnUDP(targets[1]) {
 			return "no UDP socket"
 		}
 		c, err := net.Dial("tcp", net.JoinHostPort(b.host, "20001"))

@@ -17,7 +17,7 @@ func (a *address) relay(c held, to Target) {
 		a.t.past.relay(to.ID, 1)
 		defer a.t.past.relay(to.ID, -1)
 	}
-	in := a.t.container(to.ID)
+	in := a.t.containerByID(to.ID)
 	near, err := a.dial(ctx, c, in, to.Port)
 	a.mu.Lock()
 	if err != nil {
@@ -34,7 +34,7 @@ func (a *address) relay(c held, to Target) {
 	<-a.slots
 	if in != nil {
 		defer a.mu.Unlock()
-		a.carry(in, c, near)
+		a.relayToContainer(in, c, near)
 		return
 	}
 	a.relayed++
@@ -56,13 +56,13 @@ func (a *address) relay(c held, to Target) {
 func (t *Table) Relayed() uint64 { return t.joined.Load() }
 
 // dial connects to the target with an instance port, for a client.
-func (a *address) dial(ctx context.Context, c held, in *container, port int) (net.Conn, error) {
+func (a *address) dial(ctx context.Context, c held, in *containerTarget, port int) (net.Conn, error) {
 	if client, ok := c.stream.(*net.UnixConn); ok {
 		return dialAs(ctx, client, types.InstanceSocket(a.door.path, port))
 	}
 	return splice.DialNear(ctx, func(ctx context.Context) (net.Conn, error) {
 		if in != nil {
-			return in.Dial(ctx, false, visitOf(c).source(), in.inside[port])
+			return in.Dial(ctx, false, clientArrivalOf(c).sourceForContainer(), in.inside[port])
 		}
 		dialer := net.Dialer{KeepAlive: -1} // the instance is on this machine
 		return dialer.DialContext(ctx, "tcp", a.behind(port).String())

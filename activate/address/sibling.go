@@ -11,15 +11,16 @@ import (
 	"github.com/isonomia-mesh/isonomia/internal/net/splice"
 )
 
-const siblingTimeout = 3 * time.Second
+const siblingDialTimeout = 3 * time.Second
 
-// DialSibling connects to the target with an index, among those that get the connections of the address HOST:PORT. If that gets
-// none now, one of the others stands in, always the same. It does not wait for a target, as the address itself would.
+// DialSibling connects to the instance with the given index behind the address name (HOST:PORT). If that instance currently gets no connections, it
+// picks another, always the same one. Unlike a connection to the address, it does not wait for an instance.
 func (t *Table) DialSibling(ctx context.Context, name string, index int) (net.Conn, error) {
 	return t.DialFor(ctx, name, index, netip.Addr{})
 }
 
-// DialFor is DialSibling for a visitor of another node, whose address a container then sees. An invalid one stands for this node.
+// DialFor is like DialSibling, for a client that came through another node. A container sees visitor as the source address, or this node's address if
+// visitor is invalid.
 func (t *Table) DialFor(ctx context.Context, name string, index int, visitor netip.Addr) (net.Conn, error) {
 	t.mu.Lock()
 	a := t.addresses[name]
@@ -27,30 +28,30 @@ func (t *Table) DialFor(ctx context.Context, name string, index int, visitor net
 	if a == nil || a.door.path != "" || index < 0 {
 		return nil, syscall.EHOSTDOWN
 	}
-	to, ok := a.sibling(index)
+	to, ok := a.targetByIndex(index)
 	if !ok {
 		return nil, syscall.EHOSTDOWN
 	}
-	ctx, cancel := context.WithTimeout(ctx, siblingTimeout)
+	ctx, cancel := context.WithTimeout(ctx, siblingDialTimeout)
 	defer cancel()
-	from := a.door.at.Addr() // as the proxy's own connections
+	from := a.door.at.Addr() // the same source address that the proxy's own connections use
 	client := from
 	if visitor.IsValid() {
-		client = visit{from: visitor}.source()
+		client = clientArrival{from: visitor}.sourceForContainer()
 	}
 	return splice.DialNear(ctx, func(ctx context.Context) (net.Conn, error) {
-		if in := t.container(to.ID); in != nil {
+		if in := t.containerByID(to.ID); in != nil {
 			return in.Dial(ctx, false, client, in.inside[to.Port])
 		}
 		dialer := net.Dialer{KeepAlive: -1}
-		if from.IsLoopback() { // the kernel would choose 127.0.0.1, which servers may trust
+		if from.IsLoopback() { // the kernel would choose 127.0.0.1 as the source, which servers may trust
 			dialer.LocalAddr = &net.TCPAddr{IP: from.AsSlice()}
 		}
 		return dialer.DialContext(ctx, "tcp", a.behind(to.Port).String())
 	})
 }
 
-// Holds reports whether the address HOST:PORT exists, and no target listens behind it.
+// Holds reports whether the address name (HOST:PORT) exists and would make a client wait, because no instance listens behind it.
 func (t *Table) Holds(name string) bool {
 	t.mu.Lock()
 	a := t.addresses[name]
@@ -58,11 +59,11 @@ func (t *Table) Holds(name string) bool {
 	if a == nil || a.door.path != "" {
 		return false
 	}
-	_, listens := a.sibling(0)
+	_, listens := a.targetByIndex(0)
 	return !listens
 }
 
-func (a *address) sibling(index int) (Target, bool) {
+func (a *address) targetByIndex(index int) (Target, bool) {
 	a.mu.Lock()
 	defer a.mu.Unlock()
 	if a.look(firstLook); len(a.leading) == 0 {

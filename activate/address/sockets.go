@@ -142,7 +142,7 @@ func (s *sockets) below(families []uint8, ports []uint16, states uint32, each fu
 		q := append(question(netip.AddrPort{}, states), onePort(ports)...)
 		q[unix.NLMSG_HDRLEN] = family
 		if s.withInfo {
-			q[unix.NLMSG_HDRLEN+2] = 1 << (diagInfo - 1)
+			q[unix.NLMSG_HDRLEN+2] = 1 << (inetDiagInfo - 1)
 		}
 		binary.NativeEndian.PutUint32(q, uint32(len(q)))
 		binary.NativeEndian.PutUint16(q[6:], unix.NLM_F_REQUEST|unix.NLM_F_DUMP)
@@ -224,7 +224,7 @@ func (s *sockets) ask(question []byte, each func(socket)) error {
 				return syscall.Errno(-int32(binary.NativeEndian.Uint32(m.Data)))
 			case len(m.Data) >= diagAnswer:
 				c := parseSocket(m.Data)
-				c.readInfo(m.Data[diagAnswer:])
+				c.parseTCPInfo(m.Data[diagAnswer:])
 				each(c)
 				if m.Header.Flags&unix.NLM_F_MULTI == 0 {
 					return nil

@@ -1,7 +1,7 @@
 package address
 
-// TryKernel returns why the kernel would not steer connections. The program that it attaches for a moment knows no
-// socket, so it changes no connection.
+// TryKernel returns an error if the kernel cannot steer connections. The BPF program that it briefly attaches knows no socket, so it affects no
+// connection.
 func TryKernel() error {
 	var k kernel
 	defer k.close()

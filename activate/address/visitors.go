@@ -11,42 +11,42 @@ import (
 	"github.com/isonomia-mesh/isonomia/model/state"
 )
 
-// visit is a client at one of the machine's addresses.
-type visit struct {
+// clientArrival describes a client, and the address of this machine that it has connected to.
+type clientArrival struct {
 	from netip.Addr
 	at   state.Endpoint
 	conn stream // nil for datagrams
 }
 
-// visitOf returns a local visit for a Unix socket.
-func visitOf(c stream) visit {
+// clientArrivalOf describes the client of a connection. A client on a Unix socket counts as local.
+func clientArrivalOf(c stream) clientArrival {
 	from, _ := c.RemoteAddr().(*net.TCPAddr)
 	at, _ := c.LocalAddr().(*net.TCPAddr)
-	return visit{from.AddrPort().Addr().Unmap(), state.Endpoint{Address: at.AddrPort().Addr().Unmap()}, c}
+	return clientArrival{from.AddrPort().Addr().Unmap(), state.Endpoint{Address: at.AddrPort().Addr().Unmap()}, c}
 }
 
-// isLocal reports whether the client is on this machine. Services and the ingress are, through the proxy.
-func (v visit) isLocal() bool {
-	return v.from == v.at.Address || v.from.IsLoopback() || v.at.Address.IsLoopback() || v.conn != nil && v.overLoopback()
+// isLocal reports whether the client is on this machine. Services and the ingress count as local, because they come through the proxy.
+func (v clientArrival) isLocal() bool {
+	return v.from == v.at.Address || v.from.IsLoopback() || v.at.Address.IsLoopback() || v.conn != nil && v.cameOverLoopback()
 }
 
-// overLoopback recognises the proxy, in whose place the hooks show the node of its client. The route to the real peer has the
-// MTU of the loopback device, which no network has.
-func (v visit) overLoopback() bool {
+// cameOverLoopback recognises a connection from the proxy, although the BPF hooks show the client node's address as its peer. The route to the real
+// peer has the loopback MTU, which no network has.
+func (v clientArrival) cameOverLoopback() bool {
 	const loopbackMTU = 1<<16 - 1
 	level, option, mtu := unix.IPPROTO_IPV6, unix.IPV6_MTU, 0
 	if v.at.Address.Is4() {
 		level, option = unix.IPPROTO_IP, unix.IP_MTU
 	}
 	if raw, err := v.conn.SyscallConn(); err == nil {
-		_ = raw.Control(func(fd uintptr) { mtu, _ = unix.GetsockoptInt(int(fd), level, option) }) // a closed connection is a stranger's
+		_ = raw.Control(func(fd uintptr) { mtu, _ = unix.GetsockoptInt(int(fd), level, option) }) // on error, as for a closed connection, the client counts as remote
 	}
 	return mtu >= loopbackMTU
 }
 
-// source returns the address that a container sees. It has only IPv4, and programs trust private addresses. So each IPv6
-// network (/64) gets one in 248.0.0.0/6, which is reserved, and lies beside the virtual addresses.
-func (v visit) source() netip.Addr {
+// sourceForContainer returns the client address that a container sees. Containers have only IPv4, and programs trust private addresses, so each IPv6
+// /64 is hashed into the reserved range 248.0.0.0/6, next to the virtual addresses.
+func (v clientArrival) sourceForContainer() netip.Addr {
 	if v.from.Is4() || v.isLocal() {
 		return v.from
 	}
@@ -55,7 +55,7 @@ func (v visit) source() netip.Addr {
 	return netip.AddrFrom4([4]byte{248 | sum[0]&3, sum[1], sum[2], sum[3]})
 }
 
-// publication returns that of the first target for TCP, or for UDP.
+// publication returns at which IP addresses the port is published, according to the first target that takes the protocol (TCP, or UDP if udp is set).
 func (s Spec) publication(udp bool) state.Publication {
 	protocol := state.TCP
 	if udp {
@@ -69,15 +69,16 @@ func (s Spec) publication(udp bool) state.Publication {
 	return ""
 }
 
-// admits is called with mu held. The machine calls its secondary addresses from the primary one.
-func (a *address) admits(v visit) bool {
+// admitsClient reports whether a client may use the port. The machine's own IP addresses are admitted, because it connects to its secondary addresses
+// from the primary one. The caller must hold a.mu.
+func (a *address) admitsClient(v clientArrival) bool {
 	p := a.spec.publication(v.at.UDP)
 	return p == "" || p.Has(v.at) || v.isLocal() || slices.Contains(a.machine, v.from)
 }
 
-// arrangeDatagrams opens the UDP port at the machine's other addresses where it is published, and closes it elsewhere.
-// Between two instances the sockets stay. Called with mu held.
-func (a *address) arrangeDatagrams() {
+// updateUDPListeners opens the UDP port at those other IP addresses of the machine where it is published, and closes it elsewhere. While there is no
+// instance, the sockets stay. The caller must hold a.mu.
+func (a *address) updateUDPListeners() {
 	if len(a.spec.Targets) == 0 || a.closed || a.door.at.Addr().IsLoopback() {
 		return
 	}

@@ -21,26 +21,26 @@ const (
 	customFormat = 1
 
 	rowsBlock, largeObjectsBlock = 1, 3
-	withoutData                  = 3 // the state of an entry
+	entryWithoutData             = 3 // the data state of an entry that has no data block
 
-	maxEntries = 10_000_000
-	keptText   = 64 // bytes; the rest of a text is skipped
+	maxTOCEntries    = 10_000_000
+	maxKeptTextBytes = 64 // the rest of a longer text is skipped
 
-	convert = "Convert the dump to SQL, and import the SQL file: pg_restore --create --file=dump.sql FILE."
+	convertToSQLHint = "Convert the dump to SQL, and import the SQL file: pg_restore --create --file=dump.sql FILE."
 )
 
-// Minor versions of the format.
+// Minor versions of pg_dump's custom format.
 const (
-	oldestFormat    = 12 // of PostgreSQL 9.0
-	withTableMethod = 14
-	withAlgorithm   = 15
-	withRelKind     = 16
+	oldestFormatVersion            = 12 // written by PostgreSQL 9.0
+	formatWithTableMethod          = 14
+	formatWithCompressionAlgorithm = 15
+	formatWithRelKind              = 16
 )
 
-// readers has the first major version that reads a minor version of the format, where not every supported one does.
-var readers = map[byte]int{withAlgorithm: 16, withRelKind: 17}
+// minMajorToRead maps the newer format versions to the first PostgreSQL major version that can read them.
+var minMajorToRead = map[byte]int{formatWithCompressionAlgorithm: 16, formatWithRelKind: 17}
 
-// customReader keeps its first error, after which it reads zeros.
+// customReader reads pg_dump's custom format. It keeps its first error, after which all reads return zeros.
 type customReader struct {
 	in                  *bufio.Reader
 	err                 error
@@ -55,7 +55,7 @@ func (r *customReader) fail(err error) {
 	r.err = cmp.Or(r.err, err)
 }
 
-func (r *customReader) byte() byte {
+func (r *customReader) readByte() byte {
 	if r.err != nil {
 		return 0
 	}
@@ -71,10 +71,10 @@ func (r *customReader) skip(n int) {
 	}
 }
 
-func (r *customReader) number() (n int64) {
-	negative := r.byte() != 0
+func (r *customReader) readNumber() (n int64) {
+	negative := r.readByte() != 0
 	for i := range r.intSize {
-		n |= int64(r.byte()) << (8 * i)
+		n |= int64(r.readByte()) << (8 * i)
 	}
 	if negative {
 		return -n
@@ -82,12 +82,12 @@ func (r *customReader) number() (n int64) {
 	return n
 }
 
-// text returns the start of one, and its length.
-func (r *customReader) text() (start string, length int64) {
-	if length = r.number(); length <= 0 || r.err != nil {
+// readText reads a length-prefixed text, and returns its first maxKeptTextBytes and its full length.
+func (r *customReader) readText() (start string, length int64) {
+	if length = r.readNumber(); length <= 0 || r.err != nil {
 		return "", length
 	}
-	kept, _ := r.in.Peek(int(min(length, keptText))) // skip gets the error
+	kept, _ := r.in.Peek(int(min(length, maxKeptTextBytes))) // an error recurs in skip
 	start = string(kept)
 	for rest := length; rest > 0 && r.err == nil; rest -= HeadBytes {
 		r.skip(int(min(rest, HeadBytes)))
@@ -97,66 +97,65 @@ func (r *customReader) text() (start string, length int64) {
 
 func (r *customReader) skipTexts(n int) {
 	for range n {
-		r.text()
+		r.readText()
 	}
 }
 
-// custom inspects a dump in that format.
-func (c *check) custom(from io.Reader) error {
+func (c *uploadChecker) checkCustomDump(from io.Reader) error {
 	const sizeOfInt, dateFields = 4, 7
 	r := &customReader{in: bufio.NewReaderSize(from, HeadBytes)}
 	r.skip(len(customMagic))
-	major, minor, _ := r.byte(), r.byte(), r.byte()
-	r.minor, r.intSize, r.offsetSize = minor, int(r.byte()), int(r.byte())
-	switch format := r.byte(); {
+	major, minor, _ := r.readByte(), r.readByte(), r.readByte()
+	r.minor, r.intSize, r.offsetSize = minor, int(r.readByte()), int(r.readByte())
+	switch format := r.readByte(); {
 	case r.err != nil:
 		return r.err
-	case major != 1 || minor < oldestFormat || minor > withRelKind || r.intSize != sizeOfInt || format != customFormat:
-		return &Refusal{fmt.Sprintf("the dump has version %d.%d of pg_dump's format %d, which this release of Isonomia does not know", major, minor, format), convert}
-	case c.Newest != 0 && readers[minor] > c.Newest:
-		return &Refusal{fmt.Sprintf("reading the dump requires PostgreSQL %d, but the service's node has %d", readers[minor], c.Newest), convert}
-	case minor >= withAlgorithm:
-		r.byte()
+	case major != 1 || minor < oldestFormatVersion || minor > formatWithRelKind || r.intSize != sizeOfInt || format != customFormat:
+		return &Refusal{fmt.Sprintf("the dump has version %d.%d of pg_dump's format %d, which this release of Isonomia does not know", major, minor, format), convertToSQLHint}
+	case c.Newest != 0 && minMajorToRead[minor] > c.Newest:
+		return &Refusal{fmt.Sprintf("reading the dump requires PostgreSQL %d, but the service's node has %d", minMajorToRead[minor], c.Newest), convertToSQLHint}
+	case minor >= formatWithCompressionAlgorithm:
+		r.readByte()
 	default:
-		r.number()
+		r.readNumber()
 	}
 	for range dateFields {
-		r.number()
+		r.readNumber()
 	}
-	r.text() // the database's name
-	version, _ := r.text()
-	r.text() // that of pg_dump
-	awaited, has := r.entries()
-	r.blocks(awaited)
-	return cmp.Or(r.err, has.refusal(), c.comesFrom(types.ProductPostgreSQL, version))
+	r.readText() // the database's name
+	version, _ := r.readText()
+	r.readText() // pg_dump's own version
+	awaited, has := r.readTableOfContents()
+	r.readDataBlocks(awaited)
+	return cmp.Or(r.err, has.refuseIfDataOnly(), c.checkSourceVersion(types.ProductPostgreSQL, version))
 }
 
-// entries reads the table of contents, and returns the numbers of those with data.
-func (r *customReader) entries() (withData map[int64]bool, has contents) {
+// readTableOfContents reads the table of contents, and returns the ids of the entries that have data.
+func (r *customReader) readTableOfContents() (withData map[int64]bool, has dumpContents) {
 	withData = map[int64]bool{}
-	count := r.number()
-	if count < 0 || count > maxEntries {
+	count := r.readNumber()
+	if count < 0 || count > maxTOCEntries {
 		r.fail(fmt.Errorf("the dump's table of contents has an invalid number of entries (%d)", count))
 	}
 	for ; count > 0 && r.err == nil; count-- {
-		id := r.number()
-		r.number()     // whether it has data
-		r.skipTexts(3) // its catalog, its id there, and its name
-		kind, _ := r.text()
+		id := r.readNumber()
+		r.readNumber() // whether the entry has data
+		r.skipTexts(3) // the entry's catalog, its id there, and its name
+		kind, _ := r.readText()
 		has.add(kind)
-		r.number()     // its section
-		r.skipTexts(5) // statements to create, drop and copy it; its schema and tablespace
-		if r.minor >= withTableMethod {
-			r.text()
+		r.readNumber() // the entry's section
+		r.skipTexts(5) // statements to create, drop and copy the entry; its schema and tablespace
+		if r.minor >= formatWithTableMethod {
+			r.readText()
 		}
-		if r.minor >= withRelKind {
-			r.number()
+		if r.minor >= formatWithRelKind {
+			r.readNumber()
 		}
-		r.skipTexts(2) // its owner, and an obsolete flag
+		r.skipTexts(2) // the entry's owner, and an obsolete flag
 		for length := int64(0); length >= 0 && r.err == nil; {
-			_, length = r.text() // a dependency
+			_, length = r.readText() // a dependency
 		}
-		if r.byte() != withoutData {
+		if r.readByte() != entryWithoutData {
 			withData[id] = true
 		}
 		r.skip(r.offsetSize)
@@ -164,16 +163,16 @@ func (r *customReader) entries() (withData map[int64]bool, has contents) {
 	return withData, has
 }
 
-// blocks reads the data of the entries that are awaited.
-func (r *customReader) blocks(awaited map[int64]bool) {
+// readDataBlocks reads past the data blocks of all awaited entries, and fails on any other block.
+func (r *customReader) readDataBlocks(awaited map[int64]bool) {
 	for len(awaited) > 0 && r.err == nil {
-		kind, id := r.byte(), r.number()
+		kind, id := r.readByte(), r.readNumber()
 		switch {
 		case awaited[id] && kind == rowsBlock:
-			r.chunks()
+			r.skipChunks()
 		case awaited[id] && kind == largeObjectsBlock:
-			for r.number() != 0 && r.err == nil {
-				r.chunks()
+			for r.readNumber() != 0 && r.err == nil {
+				r.skipChunks()
 			}
 		default:
 			r.fail(errors.New("the dump has data that belongs to no entry in its table of contents"))
@@ -182,8 +181,8 @@ func (r *customReader) blocks(awaited map[int64]bool) {
 	}
 }
 
-func (r *customReader) chunks() {
+func (r *customReader) skipChunks() {
 	for length := int64(1); length > 0 && r.err == nil; {
-		_, length = r.text()
+		_, length = r.readText()
 	}
 }

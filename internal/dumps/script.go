@@ -13,30 +13,30 @@ import (
 	"github.com/isonomia-mesh/isonomia/model/types"
 )
 
-// trailerBytes is how much may follow the end mark of a script.
-const trailerBytes = 8 << 10
+// maxTrailerBytes is how many bytes may follow the end marker of an SQL dump.
+const maxTrailerBytes = 8 << 10
 
-// dialect is how a dump program begins and ends its scripts.
-type dialect struct {
+// dumpDialect holds the patterns with which one dump program begins and ends its SQL scripts.
+type dumpDialect struct {
 	typ     string
 	title   *regexp.Regexp
-	version *regexp.Regexp // of the server
-	// These begin lines. Rows have no line breaks, and none of them is likely as a row's start.
+	version *regexp.Regexp // matches the server's version
+	// Line prefixes that mark a database and the end of the dump. Rows contain no line breaks, and are unlikely to start with either.
 	database, end string
 }
 
 var (
-	pgDump = &dialect{typ: types.PostgreSQL, title: regexp.MustCompile(`^--\r?\n-- PostgreSQL database (cluster )?dump\r?\n`),
+	pgDump = &dumpDialect{typ: types.PostgreSQL, title: regexp.MustCompile(`^--\r?\n-- PostgreSQL database (cluster )?dump\r?\n`),
 		version: regexp.MustCompile(`(?m)^-- Dumped from database version (\S+)`), database: "-- Dumped by pg_dump version ", end: "-- PostgreSQL database dump complete"}
-	mysqlDump = &dialect{typ: types.MySQL, title: regexp.MustCompile(`^(/\*M?!999999\\- .*\*/)?\s*(-- (MySQL|MariaDB) dump |/\*!\d+ SET @OLD_)`),
+	mysqlDump = &dumpDialect{typ: types.MySQL, title: regexp.MustCompile(`^(/\*M?!999999\\- .*\*/)?\s*(-- (MySQL|MariaDB) dump |/\*!\d+ SET @OLD_)`),
 		version: regexp.MustCompile(`(?m)^-- Server version\s+(?:5\.5\.5-)?(\S+)`), database: "USE `", end: "/*!40101 SET SQL_MODE=@OLD_SQL_MODE */;"}
 
-	createsDatabase = regexp.MustCompile(`(?m)^CREATE DATABASE .* WITH TEMPLATE = template0 `)
+	createDatabasePattern = regexp.MustCompile(`(?m)^CREATE DATABASE .* WITH TEMPLATE = template0 `)
 )
 
-// dialectOf returns nil for a script that no dump program has written.
-func dialectOf(head []byte) *dialect {
-	for _, d := range []*dialect{pgDump, mysqlDump} {
+// dialectOf recognises the dump program that wrote a script. It returns nil for any other SQL.
+func dialectOf(head []byte) *dumpDialect {
+	for _, d := range []*dumpDialect{pgDump, mysqlDump} {
 		if d.title.Match(head) {
 			return d
 		}
@@ -47,25 +47,25 @@ func dialectOf(head []byte) *dialect {
 // ByPgDump reports whether pg_dump has written the script that begins with head.
 func ByPgDump(head []byte) bool { return dialectOf(head) == pgDump }
 
-// script inspects a plain dump. Of other SQL, nothing can be known.
-func (c *check) script(r io.Reader) error {
+// checkSQLScript validates a plain SQL dump. SQL that no dump program has written is accepted unchecked.
+func (c *uploadChecker) checkSQLScript(r io.Reader) error {
 	in := bufio.NewReaderSize(r, HeadBytes)
 	head, err := in.Peek(HeadBytes)
 	if err != nil && err != io.EOF {
 		return err
 	}
 	if len(bytes.TrimSpace(head)) == 0 {
-		return &Refusal{PlainFile + " in the archive is empty", dumpAgain}
+		return &Refusal{PlainFile + " in the archive is empty", dumpAgainHint}
 	}
 	d := dialectOf(head)
-	if c.Type == types.PostgreSQL && !createsDatabase.Match(head) {
+	if c.Type == types.PostgreSQL && !createDatabasePattern.Match(head) {
 		c.warnings = append(c.warnings, fmt.Sprintf("the dump records no locale, so the sort order of text may change: text will be sorted by %s; pg_dump --create and --format=custom record the locale",
 			cmp.Or(c.Locale, "the server's default, since the service has no setting "+types.Locale.String())))
 	}
 	if d == nil {
 		return nil
 	}
-	if err := cmp.Or(c.suits(d.typ), c.compareVersions(d, head)); err != nil {
+	if err := cmp.Or(c.checkServiceType(d.typ), c.compareVersions(d, head)); err != nil {
 		return err
 	}
 	if bytes.Contains(d.title.Find(head), []byte("cluster")) {
@@ -74,7 +74,7 @@ func (c *check) script(r io.Reader) error {
 	return d.readToEnd(in)
 }
 
-func (c *check) compareVersions(d *dialect, head []byte) error {
+func (c *uploadChecker) compareVersions(d *dumpDialect, head []byte) error {
 	found := d.version.FindSubmatch(head)
 	if found == nil {
 		return nil
@@ -85,11 +85,11 @@ func (c *check) compareVersions(d *dialect, head []byte) error {
 			product = types.ProductMariaDB
 		}
 	}
-	return c.comesFrom(product, string(found[1]))
+	return c.checkSourceVersion(product, string(found[1]))
 }
 
-// comesFrom judges the server that a dump is of. MariaDB and MySQL load none of a later major version; PostgreSQL tries.
-func (c *check) comesFrom(product, version string) error {
+// checkSourceVersion refuses a MariaDB or MySQL dump from a newer major version than the target server's. For PostgreSQL it only warns.
+func (c *uploadChecker) checkSourceVersion(product, version string) error {
 	from := product + " " + types.FindVersion(version)
 	if !strings.HasPrefix(c.Server, product+" ") || types.MajorVersion(from) <= types.MajorVersion(c.Server) {
 		return nil
@@ -102,10 +102,10 @@ func (c *check) comesFrom(product, version string) error {
 	return nil
 }
 
-// readToEnd refuses a script that lacks its end, has several databases, or has rows without their tables.
-func (d *dialect) readToEnd(in *bufio.Reader) error {
-	var has contents
-	database, afterEnd := "", int64(trailerBytes)
+// readToEnd reads a whole script, and refuses it if it is truncated, has several databases, or has rows without their tables.
+func (d *dumpDialect) readToEnd(in *bufio.Reader) error {
+	var has dumpContents
+	database, afterEnd := "", int64(maxTrailerBytes)
 	for start := true; ; {
 		line, err := in.ReadSlice('\n')
 		afterEnd += int64(len(line))
@@ -114,37 +114,36 @@ func (d *dialect) readToEnd(in *bufio.Reader) error {
 		case bytes.HasPrefix(line, []byte(d.end)):
 			afterEnd = 0
 		case bytes.HasPrefix(line, []byte(d.database)):
-			if database != "" && (d == pgDump || database != string(line)) { // mysqldump returns to a database for its views
+			if database != "" && (d == pgDump || database != string(line)) { // mysqldump switches to the same database again for its views
 				return &Refusal{"the dump has several databases", "Dump each database separately, and import each dump into a service of its own."}
 			}
 			database = string(line)
 		case d == pgDump && bytes.HasPrefix(line, []byte("-- ")):
-			if found := headingKind.FindSubmatch(line); found != nil {
+			if found := entryKindPattern.FindSubmatch(line); found != nil {
 				has.add(string(found[1]))
 			}
 		}
 		switch start = err == nil; {
-		case err == io.EOF && afterEnd >= trailerBytes:
-			return &Refusal{"the dump is cut off: its last lines are missing", dumpAgain}
+		case err == io.EOF && afterEnd >= maxTrailerBytes:
+			return &Refusal{"the dump is cut off: its last lines are missing", dumpAgainHint}
 		case err == io.EOF:
-			return has.refusal()
+			return has.refuseIfDataOnly()
 		case err != nil && !errors.Is(err, bufio.ErrBufferFull):
 			return err
 		}
 	}
 }
 
-var headingKind = regexp.MustCompile(`^-- (?:Data for )?Name: .*; Type: ([A-Z ]+);`)
+var entryKindPattern = regexp.MustCompile(`^-- (?:Data for )?Name: .*; Type: ([A-Z ]+);`)
 
-// contents are the kinds of entries that pg_dump has written.
-type contents struct{ rows, tables bool }
+type dumpContents struct{ rows, tables bool }
 
-func (c *contents) add(kind string) {
+func (c *dumpContents) add(kind string) {
 	c.rows = c.rows || kind == "TABLE DATA"
 	c.tables = c.tables || kind == "TABLE" || kind == "EXTENSION"
 }
 
-func (c *contents) refusal() error {
+func (c *dumpContents) refuseIfDataOnly() error {
 	if c.rows && !c.tables {
 		return &Refusal{"the dump has rows, but not their tables", "A restore replaces the whole database: dump it without --data-only."}
 	}

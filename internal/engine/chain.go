@@ -7,49 +7,49 @@ import (
 	"time"
 )
 
-// TargetFile is an optional file of a chain. It has the time to which Load recovers, as time.RFC3339Nano.
+// TargetFile is an optional file in a WAL chain (a base backup with its WAL). It holds the time to which Load recovers, as time.RFC3339Nano.
 const TargetFile = "isonomia_target"
 
-// These parts of a chain grow with it: the directory of its WAL, and two files that say where the WAL ends.
+// The parts of a WAL chain that change when it is extended: the WAL directory, and two files that say where the WAL ends.
 const (
 	WALDir   = "pg_wal"
 	EndFile  = "isonomia_end"
 	TailFile = "isonomia_tail"
 )
 
-// ErrGap says that a chain cannot be continued, because WAL is missing.
+// ErrGap means that a WAL chain cannot be extended, because some of the WAL is missing.
 var ErrGap = errors.New("WAL is missing")
 
-// Cut is a point up to which a primary's WAL is in its spool.
+// Cut is a point in a primary's WAL up to which that WAL is ready to be archived.
 type Cut struct {
 	Lineage  string
-	At       time.Time // every commit until then is included
+	At       time.Time // every commit up to this time is included
 	Activity string    // what Spool.Activity returns until there are further writes
-	Segment  string    // the name of the last whole one
-	// Tail is where the cut ends in the segment after that, and Mark is a position shortly before. Both are 0 if it ends with Segment.
+	Segment  string    // name of the last complete WAL segment
+	// Tail is where the cut ends within the segment after Segment, and Mark is a position shortly before Tail. Both are 0 if it ends with Segment.
 	Tail, Mark Position
 }
 
-// Spool is where a primary or a standby keeps its WAL until a chain has it.
+// Spool is the directory where a primary or a standby keeps finished WAL segments until they are archived.
 type Spool interface {
 	Data
-	// Activity returns a text that changes when a transaction that has written ends.
+	// Activity returns a text that changes whenever a writing transaction ends.
 	Activity(context.Context) (string, error)
-	// PruneSpool removes the segments up to the one that archived names, and returns how many are left.
+	// PruneSpool removes the WAL segments up to the one that archived returns, and returns how many are left.
 	PruneSpool(archived func(lineage string) string) (left int, err error)
 }
 
-// ChainSource is a running primary. It writes the files of its chains as tar streams.
+// ChainSource is a running primary that produces base backups and WAL as tar streams.
 type ChainSource interface {
-	// Version and Facts are Server and Facts of activate.Payload.
+	// Version and Facts return the values for the fields Server and Facts of activate.Payload.
 	Version() string
 	Facts() map[string]string
-	// Cut ends the present segment, and waits until it is in the spool.
+	// Cut switches to a new WAL segment, and waits until the finished one is in the spool.
 	Cut(context.Context) (Cut, error)
-	// CutWithin is like Cut, but lets the present segment go on if it can. Replicas are sent the whole rest of one that ends.
+	// CutWithin is like Cut, but avoids a segment switch if it can, because replicas would be sent the whole unused rest of the segment.
 	CutWithin(context.Context) (Cut, error)
-	// BaseBackup copies the data. They need the WAL from a Cut before it to one after it.
+	// BaseBackup writes a copy of the data. Restoring it needs the WAL from a Cut before the backup to a Cut after it.
 	BaseBackup(context.Context, io.Writer) error
-	// WAL returns the writer of what extends a chain to a cut. first and last are as in state.Archive. Both may fail with ErrGap.
+	// WAL returns a writer of the WAL that extends a chain up to a Cut. first and last are as in state.Archive. Both may fail with ErrGap.
 	WAL(first, last string, to Cut) (func(io.Writer) error, error)
 }

@@ -7,93 +7,94 @@ import (
 	"github.com/isonomia-mesh/isonomia/model/state"
 )
 
-// Server is a Member with the settings and programs of an instance.
+// Server extends Member with the operations that need an instance's settings and programs.
 type Server interface {
 	Member
 	Follower
 	Mender
-	// Branch has the next start of a stopped primary begin a new timeline. unchecked is the one that it leaves, for Offer; 0 = none.
+	// Branch makes the next start of a stopped primary begin a new timeline. unchecked is the timeline to list in Offer.Unchecked, or 0 for none.
 	Branch(unchecked uint32) error
-	// Fork gives the data the lineage that belongs to a text, so that no other copy takes them for its own history.
+	// Fork gives the data a new lineage id derived from the text, so that no other copy is mistaken for part of the same history.
 	Fork(history string) error
 	// ResetAltered empties the file that Altered names.
 	ResetAltered() error
-	// Shutdown returns the position of a stopped primary's last record. It fails unless the shutdown was clean.
+	// Shutdown returns the position of a stopped primary's last WAL record. It fails unless the shutdown was clean.
 	Shutdown(context.Context) (Position, error)
 }
 
-// Follower runs a standby on a replica's data. The module's Start promotes them.
+// Follower runs a standby server on a replica's data. To promote the replica, call the module's Start.
 type Follower interface {
-	// CanFollow reports whether the programs fit the data.
+	// CanFollow reports whether the installed programs match the data's version.
 	CanFollow() bool
-	// Accept stores the login of an offer. It fails if this node cannot follow such a primary.
+	// Accept stores the login from a primary's offer. It fails if this node cannot follow that primary, as with another major version.
 	Accept(Offer) error
-	// Follow has the standby run and stream, and returns its port without waiting. If it has died, the error is an
-	// *activate.ExitedError, and the next call starts it.
+	// Follow makes sure that the standby runs and streams, and returns its port without waiting. If the standby has died, the error is an
+	// *activate.ExitedError, and the next call restarts it.
 	Follow(context.Context, Upstream) (port int, err error)
-	// Replay asks the standby. It fails until the data are consistent.
+	// Replay queries the standby's replay status. It fails until recovery has reached a consistent state.
 	Replay(context.Context) (Replay, error)
 	// CheckPromotion fails if no primary could start on the data.
 	CheckPromotion(context.Context) error
 }
 
-// Mender makes any data a replica's. Each rule is from a State in which another node is the primary: no older one promotes them.
+// Mender turns whatever data a node has into a working replica. Each commit rule passed to it comes from a State in which another node is the
+// primary; afterwards, no older State can promote the data.
 type Mender interface {
-	// Diagnose decides what the data need to follow an offer. It changes nothing but the Progress.
+	// Diagnose decides what must be done before the data can follow the primary that sent the Offer. It changes nothing but the Progress.
 	Diagnose(context.Context, Offer, Symptoms, *Progress) Diagnosis
-	// Release makes sure that no server runs on the data. It precedes a Clone or a Rewind.
+	// Release makes sure that no server runs on the data. Call it before Clone or Rewind.
 	Release(context.Context, state.CommitRule) error
 	Demote(state.CommitRule) error
-	// Rewind leaves no data after a failure; Clone leaves the old ones.
+	// A failed Rewind leaves no data, whereas a failed Clone keeps the old data.
 	Rewind(context.Context, Source) error
 	Clone(context.Context, Source) error
-	// DropCopy deletes what an interrupted Clone or Rewind has left. None may be under way.
+	// DropCopy deletes the files of an interrupted Clone or Rewind. Neither may be running.
 	DropCopy() error
 }
 
-// Upstream is the way to a primary. Without a Host it leads nowhere.
+// Upstream is the address of the primary that a standby streams from. With an empty Host, the standby does not stream.
 type Upstream struct {
 	Host string
 	Port int
-	Node string // id of the replica's own
+	Node string // id of the replica's own node
 }
 
-// Source is a primary whose data are copied.
+// Source describes the primary from which a clone or a rewind copies data.
 type Source struct {
 	Upstream
 	Lineage  string
 	Progress func(done, total int64) // in bytes
 }
 
-// Replay is what a standby says of itself.
+// Replay is the status of a standby's WAL replay.
 type Replay struct {
-	HeldUp    bool // by a query
+	HeldUp    bool // a query is blocking the replay
 	Streaming bool
-	Starved   bool     // it has replayed all WAL that it has
-	Paused    bool     // until its next start, as for a limit that is too low
+	Starved   bool     // the standby has replayed all WAL that it has
+	Paused    bool     // replay is paused until a restart, for example because a limit is too low
 	Position  Position // the end of the last replayed record
-	Redo      Position // where a restart would begin
+	Redo      Position // where replay would begin after a restart
 }
 
-// Symptoms are what the node has seen of data that are not in sync.
+// Symptoms are the node's observations of a replica that is not in sync.
 type Symptoms struct {
 	Role    Role
 	Replay  Replay // zero unless a standby answers
-	Dying   bool   // the standby does so again and again
-	Rewound bool   // since they last streamed
-	Suspect bool   // a primary has failed on this node lately
+	Dying   bool   // the standby keeps crashing
+	Rewound bool   // the data was rewound since it last streamed
+	Suspect bool   // a primary has recently failed on this node
 }
 
-// Progress is how far a standby has come, and since when it is there. The zero value starts the clock anew.
+// Progress is a standby's replay position, and since when it has been there. The zero value restarts the stall timer.
 type Progress struct {
 	Position Position
 	Since    time.Time
 }
 
-// Remedy is how data that do not stream become a replica's.
+// Remedy is the action that turns data that does not stream into a working replica.
 type Remedy int
 
-// The remedies, each named after its method.
+// The remedies, each named after the method that performs it.
 const (
 	Follow Remedy = iota
 	Demote
@@ -101,12 +102,12 @@ const (
 	Clone
 )
 
-// Diagnosis is a remedy with its grounds.
+// Diagnosis is the remedy for a replica's data, and the findings that led to it.
 type Diagnosis struct {
 	Remedy     Remedy
-	Why        string // for people
-	Related    bool   // the data are of the offer's lineage
-	HadMore    bool   // they may have acknowledged commits that the primary has lost
-	Broken     bool   // the standby keeps dying, or has long made no progress
-	Unreadable error  // what could not be read, and was taken for damage
+	Why        string // explanation for the user
+	Related    bool   // the data has the same lineage as the primary's
+	HadMore    bool   // the data may contain acknowledged commits that the primary has lost
+	Broken     bool   // the standby keeps crashing, or has made no progress for a long time
+	Unreadable error  // a read error that was treated as damage
 }

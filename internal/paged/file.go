@@ -1,7 +1,7 @@
-// Package paged has tables that may grow with a node's data, but whose memory does not. A table keeps its recently
-// used pages in memory, and the others in a temporary file that has no name. A small table never touches the disk.
+// Package paged provides tables that can grow with a node's data while using bounded memory. A table keeps its recently used pages in memory, and the
+// others in an unlinked temporary file. A small table never touches the disk.
 //
-// Nothing here survives the process, so nothing is synced, and there is no format to keep.
+// Nothing here outlives the process, so nothing is synced, and the file format need not stay compatible.
 package paged
 
 import (
@@ -14,41 +14,39 @@ import (
 // PageSize is the number of bytes that are read and written together.
 const PageSize = 4096
 
-// Page is one page of a File. It is valid until the next call of that File.
+// Page is one page of a File. It is valid only until the next method call on that File.
 type Page = *[PageSize]byte
 
-// ErrLost means that the disk did not give back what a table had written.
+// ErrLost means that a page written to the temporary file could not be read back unchanged.
 var ErrLost = errors.New("a temporary file could not be read back")
 
 var castagnoli = crc32.MakeTable(crc32.Castagnoli)
 
-// File is an array of pages that begin as zeros. It is not safe for concurrent use.
+// File is an array of initially zero pages, cached in memory and backed by a temporary file. It is not safe for concurrent use.
 //
-// While the disk is full or read-only, pages stay in memory. A page that cannot be read back becomes zeros, and Err
-// reports that from then on.
+// While the disk is full or read-only, pages stay in memory. A page that cannot be read back becomes zeros, and Err reports that from then on.
 type File struct {
 	dir      string
-	capacity int // pages in memory
+	capacity int // most pages to keep in memory
 	file     *os.File
-	cached   map[uint32]*frame
-	frames   []*frame
-	hand     int // of the clock algorithm: the next frame that may be evicted
-	// checksums has one for each page on the disk, and 0 for the others. After a failed write-back, the kernel returns old bytes without an error.
+	cached   map[uint32]*cachedPage
+	frames   []*cachedPage
+	hand     int // clock algorithm: index of the next candidate for eviction
+	// checksums has an entry for each page on disk, and 0 for others. After a failed write-back, the kernel returns old bytes without an error.
 	checksums []uint32
 	err       error
 }
 
-// frame is a page in memory.
-type frame struct {
+type cachedPage struct {
 	bytes  Page
 	number uint32
 	used   bool
 	dirty  bool
 }
 
-// NewFile returns a File that keeps up to so many bytes in memory, and the rest in dir.
+// NewFile returns a File that keeps up to memory bytes in memory, and the rest in a temporary file in dir.
 func NewFile(dir string, memory int) *File {
-	return &File{dir: dir, capacity: max(memory/PageSize, 1), cached: map[uint32]*frame{}}
+	return &File{dir: dir, capacity: max(memory/PageSize, 1), cached: map[uint32]*cachedPage{}}
 }
 
 // Err returns an error that wraps ErrLost if a page was lost.
@@ -57,24 +55,24 @@ func (f *File) Err() error { return f.err }
 // IsInMemory reports whether no page has been written to the disk.
 func (f *File) IsInMemory() bool { return f.file == nil }
 
-// Close frees the room on the disk at once; otherwise the garbage collector does.
+// Close frees the temporary file's disk space immediately. Without Close, the garbage collector frees it.
 func (f *File) Close() {
 	if f.file != nil {
-		_ = f.file.Close() // nobody reads it again
+		_ = f.file.Close() // the file is never read again
 	}
 }
 
-// Read returns a page that must not be changed.
-func (f *File) Read(number uint32) Page { return f.frameOf(number).bytes }
+// Read returns a page for reading only.
+func (f *File) Read(number uint32) Page { return f.cachedPageFor(number).bytes }
 
-// Change returns a page that may be changed.
+// Change returns a page that the caller may modify.
 func (f *File) Change(number uint32) Page {
-	x := f.frameOf(number)
+	x := f.cachedPageFor(number)
 	x.dirty = true
 	return x.bytes
 }
 
-// ReadAt fills b from an offset on.
+// ReadAt fills b with the bytes at the given offset.
 func (f *File) ReadAt(b []byte, offset int64) {
 	for len(b) > 0 {
 		n := copy(b, f.Read(uint32(offset / PageSize))[offset%PageSize:])
@@ -92,22 +90,22 @@ func (f *File) WriteAt(b []byte, offset int64) {
 	}
 }
 
-func (f *File) frameOf(number uint32) *frame {
+func (f *File) cachedPageFor(number uint32) *cachedPage {
 	x := f.cached[number]
 	if x == nil {
-		x = f.freeFrame()
+		x = f.allocateCachedPage()
 		x.number = number
-		f.load(x)
+		f.readFromDisk(x)
 		f.cached[number] = x
 	}
 	x.used = true
 	return x
 }
 
-func (f *File) freeFrame() *frame {
+func (f *File) allocateCachedPage() *cachedPage {
 	for len(f.frames) >= f.capacity {
-		x := f.leastUsed()
-		if x.dirty && f.store(x) != nil {
+		x := f.nextEvictionCandidate()
+		if x.dirty && f.writeToDisk(x) != nil {
 			break
 		}
 		delete(f.cached, x.number)
@@ -115,18 +113,18 @@ func (f *File) freeFrame() *frame {
 			f.hand++
 			return x
 		}
-		last := len(f.frames) - 1 // the disk takes writes again, so the surplus frames go
+		last := len(f.frames) - 1 // the disk accepts writes again, so drop the pages that exceed the capacity
 		f.frames[f.hand] = f.frames[last]
 		f.frames[last] = nil
 		f.frames = f.frames[:last]
 	}
-	x := &frame{bytes: new([PageSize]byte)}
+	x := &cachedPage{bytes: new([PageSize]byte)}
 	f.frames = append(f.frames, x)
 	return x
 }
 
-// leastUsed moves the hand to a frame that was not used since the hand last passed it.
-func (f *File) leastUsed() *frame {
+// nextEvictionCandidate advances the clock hand to a cached page that was not used since the hand last passed it.
+func (f *File) nextEvictionCandidate() *cachedPage {
 	for ; ; f.hand++ {
 		f.hand %= len(f.frames)
 		x := f.frames[f.hand]
@@ -139,7 +137,7 @@ func (f *File) leastUsed() *frame {
 
 func checksum(p Page) uint32 { return max(crc32.Checksum(p[:], castagnoli), 1) }
 
-func (f *File) load(x *frame) {
+func (f *File) readFromDisk(x *cachedPage) {
 	if int(x.number) >= len(f.checksums) || f.checksums[x.number] == 0 {
 		clear(x.bytes[:])
 		return
@@ -154,13 +152,13 @@ func (f *File) load(x *frame) {
 	}
 }
 
-func (f *File) store(x *frame) error {
+func (f *File) writeToDisk(x *cachedPage) error {
 	if f.file == nil {
 		file, err := os.CreateTemp(f.dir, ".table-*")
 		if err != nil {
 			return err
 		}
-		_ = os.Remove(file.Name()) // at worst an unused file stays
+		_ = os.Remove(file.Name()) // if this fails, an unused file is left behind
 		f.file = file
 	}
 	if _, err := f.file.WriteAt(x.bytes[:], int64(x.number)*PageSize); err != nil {

@@ -9,29 +9,28 @@ import (
 	"sort"
 )
 
-// ID is the name of an object.
+// ID is the 32-byte hash that identifies a stored object.
 type ID = [32]byte
 
-// Key is a short hash of an ID. Different IDs may have the same.
+// Key is a short hash of an ID. Different IDs may have the same Key.
 type Key uint32
 
-// seed keeps anybody from choosing IDs that all fall into one page.
-var seed = maphash.MakeSeed()
+// hashSeed is random, so that nobody can choose IDs that all fall into one page.
+var hashSeed = maphash.MakeSeed()
 
 // KeyOf returns the Key of an ID. It differs from process to process.
-func KeyOf(id ID) Key { return Key(maphash.Bytes(seed, id[:])) }
+func KeyOf(id ID) Key { return Key(maphash.Bytes(hashSeed, id[:])) }
 
-// Hash gives the positions at which the caller keeps the records of a Key. A lookup reads one page. It is not safe for
-// concurrent use.
+// Hash maps each Key to the positions at which the caller stores its records. A lookup reads one page. It is not safe for concurrent use.
 //
-// This is extendible hashing: the first bits of a Key choose a page, and a page that is full is split by the next bit.
+// This is extendible hashing: the first bits of a Key choose a page, and a full page is split by the next bit.
 type Hash struct {
 	*File
-	bits      uint8    // of a Key that choose its page
-	directory []uint32 // page numbers, by those bits
+	bits      uint8    // number of leading bits of a Key that choose its page
+	directory []uint32 // page numbers, indexed by those bits
 	pages     uint32
-	waiting   []Pair // of InsertLater
-	// Inserted, unless it is nil, is called for each pair of InsertLater once it is in the Hash. It may use the Hash.
+	waiting   []Pair // pairs queued by InsertLater
+	// Inserted, if set, is called for each pair from InsertLater once it is in the Hash. It may use the Hash.
 	Inserted func(Pair)
 }
 
@@ -40,8 +39,7 @@ func NewHash(dir string, memory int) *Hash {
 	return &Hash{File: NewFile(dir, memory), directory: []uint32{0}, pages: 1}
 }
 
-// bucket is a page of a Hash: the number of its pairs in 2 bytes, how many first bits all their keys share in 1, and
-// from byte 8 on the pairs in ascending order.
+// bucket is a page of a Hash: 2 bytes for the number of pairs, 1 for how many leading bits their keys share, and the sorted pairs from byte 8.
 type bucket struct{ Page }
 
 const (
@@ -61,26 +59,26 @@ func (p Pair) Key() Key { return Key(p >> 32) }
 // Position returns the position of a Pair.
 func (p Pair) Position() uint32 { return uint32(p) }
 
-func (b bucket) length() int       { return int(binary.LittleEndian.Uint16(b.Page[:])) }
-func (b bucket) setLength(n int)   { binary.LittleEndian.PutUint16(b.Page[:], uint16(n)) }
-func (b bucket) sharedBits() uint8 { return b.Page[2] }
-func (b bucket) from(i int) []byte { return b.Page[(i+1)*pairSize:] }
-func (b bucket) at(i int) Pair     { return Pair(binary.LittleEndian.Uint64(b.from(i))) }
+func (b bucket) length() int                { return int(binary.LittleEndian.Uint16(b.Page[:])) }
+func (b bucket) setLength(n int)            { binary.LittleEndian.PutUint16(b.Page[:], uint16(n)) }
+func (b bucket) sharedBits() uint8          { return b.Page[2] }
+func (b bucket) bytesFromPair(i int) []byte { return b.Page[(i+1)*pairSize:] }
+func (b bucket) pairAt(i int) Pair          { return Pair(binary.LittleEndian.Uint64(b.bytesFromPair(i))) }
 
 // search returns the index of the first pair that is not less than p.
 func (b bucket) search(p Pair) int {
-	return sort.Search(b.length(), func(i int) bool { return b.at(i) >= p })
+	return sort.Search(b.length(), func(i int) bool { return b.pairAt(i) >= p })
 }
 
 func (h *Hash) pageOf(k Key) uint32 { return h.directory[k>>(32-h.bits)] }
 
-// Positions yields those of a key. The Hash must not be used meanwhile.
+// Positions yields the positions stored for a key. The Hash must not be used during the iteration.
 func (h *Hash) Positions(k Key) iter.Seq[uint32] {
 	return func(yield func(uint32) bool) {
 		h.Flush()
 		b := bucket{h.Read(h.pageOf(k))}
-		for i := b.search(NewPair(k, 0)); i < b.length() && b.at(i).Key() == k; i++ {
-			if !yield(b.at(i).Position()) {
+		for i := b.search(NewPair(k, 0)); i < b.length() && b.pairAt(i).Key() == k; i++ {
+			if !yield(b.pairAt(i).Position()) {
 				return
 			}
 		}
@@ -91,33 +89,33 @@ func (h *Hash) Positions(k Key) iter.Seq[uint32] {
 func (h *Hash) Insert(p Pair) {
 	b := bucket{h.Change(h.pageOf(p.Key()))}
 	for b.length() == pairsPerBucket && h.err == nil {
-		if b.at(0).Key() == b.at(pairsPerBucket-1).Key() { // no split would part them
+		if b.pairAt(0).Key() == b.pairAt(pairsPerBucket-1).Key() { // all keys are equal, so no split could separate them
 			h.err = fmt.Errorf("%w: internal error: the index in that file has more than %d entries with the same hash", ErrLost, pairsPerBucket)
 			return
 		}
 		h.split(p.Key())
 		b = bucket{h.Change(h.pageOf(p.Key()))}
 	}
-	if h.err != nil { // a lost page no longer says which keys it is for
+	if h.err != nil { // after a page was lost, its key range is unknown, so insert nothing
 		return
 	}
 	i := b.search(p)
-	copy(b.from(i+1), b.from(i))
-	binary.LittleEndian.PutUint64(b.from(i), uint64(p))
+	copy(b.bytesFromPair(i+1), b.bytesFromPair(i))
+	binary.LittleEndian.PutUint64(b.bytesFromPair(i), uint64(p))
 	b.setLength(b.length() + 1)
 }
 
-// maxWaiting pairs take 8 MB.
-const maxWaiting = 1 << 20
+// maxQueuedPairs is how many pairs InsertLater queues before it inserts them. They take 8 MB.
+const maxQueuedPairs = 1 << 20
 
-// InsertLater is Insert for many pairs in a row. They are sorted first, so that each page is written once for all.
+// InsertLater queues a pair for insertion. Use it for many pairs in a row: they are sorted first, so that each page is written only once.
 func (h *Hash) InsertLater(p Pair) {
-	if h.waiting = append(h.waiting, p); len(h.waiting) == maxWaiting {
+	if h.waiting = append(h.waiting, p); len(h.waiting) == maxQueuedPairs {
 		h.Flush()
 	}
 }
 
-// Flush inserts the pairs of InsertLater now. Otherwise the next lookup does.
+// Flush inserts the pairs queued by InsertLater now. Otherwise the next lookup does.
 func (h *Hash) Flush() {
 	waiting := h.waiting
 	h.waiting = nil
@@ -134,13 +132,13 @@ func (h *Hash) Flush() {
 func (h *Hash) Delete(p Pair) {
 	h.Flush()
 	b := bucket{h.Change(h.pageOf(p.Key()))}
-	if i := b.search(p); i < b.length() && b.at(i) == p {
-		copy(b.from(i), b.from(i+1))
+	if i := b.search(p); i < b.length() && b.pairAt(i) == p {
+		copy(b.bytesFromPair(i), b.bytesFromPair(i+1))
 		b.setLength(b.length() - 1)
 	}
 }
 
-// split moves the upper half of the keys that belong into k's page to a new page.
+// split moves the upper half of the key range of k's page to a new page.
 func (h *Hash) split(k Key) {
 	lower := bucket{h.Change(h.pageOf(k))}
 	shared := lower.sharedBits() + 1
@@ -151,7 +149,7 @@ func (h *Hash) split(k Key) {
 	kept := lower.search(NewPair(boundary, 0))
 	lower.Page[2] = shared
 	upper := bucket{new(*lower.Page)}
-	copy(upper.from(0), lower.from(kept))
+	copy(upper.bytesFromPair(0), lower.bytesFromPair(kept))
 	upper.setLength(lower.length() - kept)
 	lower.setLength(kept)
 	*h.Change(h.pages) = *upper.Page

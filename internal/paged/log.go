@@ -5,7 +5,7 @@ import (
 	"sync"
 )
 
-// Log keeps byte strings, each at the offset that Append returns. It is safe for concurrent use.
+// Log is an append-only store of byte strings, each addressed by the offset that Append returns. It is safe for concurrent use.
 type Log struct {
 	mu   sync.Mutex
 	file *File
@@ -15,7 +15,7 @@ type Log struct {
 // NewLog returns an empty Log. The arguments are those of NewFile.
 func NewLog(dir string, memory int) *Log { return &Log{file: NewFile(dir, memory)} }
 
-const lengthSize = 4
+const lengthPrefixSize = 4
 
 // Append adds a copy of b.
 func (l *Log) Append(b []byte) (offset int64) {
@@ -23,8 +23,8 @@ func (l *Log) Append(b []byte) (offset int64) {
 	defer l.mu.Unlock()
 	offset = l.end
 	l.file.WriteAt(binary.LittleEndian.AppendUint32(nil, uint32(len(b))), offset)
-	l.file.WriteAt(b, offset+lengthSize)
-	l.end += lengthSize + int64(len(b))
+	l.file.WriteAt(b, offset+lengthPrefixSize)
+	l.end += lengthPrefixSize + int64(len(b))
 	return offset
 }
 
@@ -32,14 +32,14 @@ func (l *Log) Append(b []byte) (offset int64) {
 func (l *Log) At(offset int64) ([]byte, error) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	var length [lengthSize]byte
+	var length [lengthPrefixSize]byte
 	l.file.ReadAt(length[:], offset)
 	b := make([]byte, binary.LittleEndian.Uint32(length[:]))
-	l.file.ReadAt(b, offset+lengthSize)
+	l.file.ReadAt(b, offset+lengthPrefixSize)
 	return b, l.file.Err()
 }
 
-// Close is that of File.
+// Close frees the Log's disk space immediately; see File.Close.
 func (l *Log) Close() {
 	l.mu.Lock()
 	defer l.mu.Unlock()

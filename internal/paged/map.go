@@ -6,7 +6,7 @@ import (
 	"sync"
 )
 
-// The bytes that a Map keeps in memory. They suffice for 20,000 IDs.
+// The bytes that a Map keeps in memory, enough for 20,000 IDs.
 const (
 	mapHashMemory   = 2 << 20
 	mapRecordMemory = 1 << 20
@@ -17,8 +17,8 @@ type Value [2]uint64
 
 const recordSize = len(ID{}) + 16
 
-// Map has a Value for each of its IDs, which it numbers from 0 in the order of their arrival. It is safe for concurrent
-// use. If it loses a page, it forgets IDs, but returns no wrong Value.
+// Map maps IDs to Values, and numbers the IDs from 0 in the order in which they were added. It is safe for concurrent use. If it loses a page, it
+// forgets IDs, but never returns a wrong Value.
 type Map struct {
 	mu      sync.Mutex
 	hash    *Hash
@@ -61,7 +61,7 @@ func (m *Map) Has(id ID) bool {
 	return has
 }
 
-// ID returns the ID with a number.
+// ID returns the ID that was added with the given sequence number.
 func (m *Map) ID(number uint32) ID {
 	m.mu.Lock()
 	defer m.mu.Unlock()

@@ -18,7 +18,7 @@ import (
 	"github.com/isonomia-mesh/isonomia/internal/wait"
 )
 
-// A chain is a base backup with all WAL since in its pg_wal. Segments lack the zeros at their ends. endFile names the last whole one.
+// endFile names the last complete WAL segment of a chain: a base backup with all later WAL in its pg_wal, stored without trailing zeros.
 const endFile = engine.EndFile
 
 var _ activate.Archiver = (*Module)(nil)
@@ -31,36 +31,36 @@ func (m *Module) ChainSource(ctx context.Context, in activate.Instance) (engine.
 	return Open(ctx, in)
 }
 
-// Facts returns those of the server's chains.
+// Facts returns the metadata that is stored with this server's snapshots.
 func (s Server) Facts() map[string]string { return Facts(s.Major) }
 
 // archiverTimeout is how long PostgreSQL's archiver may make no progress.
 const archiverTimeout = 30 * time.Second
 
-const askActivity = "SELECT txid_current_snapshot()::text"
+const activityQuery = "SELECT txid_current_snapshot()::text"
 
-// Activity returns a text that changes when a transaction that has written ends. Positions in the WAL change by themselves.
+// Activity returns a text that changes whenever a writing transaction ends. The WAL position is no substitute: it advances without writes.
 func (l Layout) Activity(ctx context.Context) (string, error) {
 	ctx, cancel := context.WithTimeout(ctx, pingTimeout)
 	defer cancel()
-	rows, err := l.Ask(ctx, askActivity)
+	rows, err := l.Ask(ctx, activityQuery)
 	if err != nil || len(rows) == 0 {
 		return "", err
 	}
 	return rows[0][0], nil
 }
 
-// Cut ends the primary's present segment, and waits until it is in the spool.
+// Cut makes the primary switch to a new WAL segment, and waits until the finished segment is in the spool directory.
 func (l Layout) Cut(ctx context.Context) (engine.Cut, error) {
-	c, end, err := l.cutBy(ctx, switchWAL)
+	c, end, err := l.markWALEndWith(ctx, switchWAL)
 	if err != nil {
 		return c, fmt.Errorf("switch the WAL: %w", err)
 	}
 	return c, l.awaitArchiver(ctx, end, func() bool { return l.hasSpooled(c.Lineage, end) })
 }
 
-// cutBy begins a cut, and has finish complete it in a session.
-func (l Layout) cutBy(ctx context.Context, finish func(context.Context, *pglocal.Conn, *engine.Cut) (segment, error)) (c engine.Cut, g segment, err error) {
+// markWALEndWith opens a session, fills in the lineage and time of a Cut, and lets finish determine its WAL position.
+func (l Layout) markWALEndWith(ctx context.Context, finish func(context.Context, *pglocal.Conn, *engine.Cut) (walSegment, error)) (c engine.Cut, g walSegment, err error) {
 	ctx, cancel := context.WithTimeout(ctx, archiverTimeout)
 	defer cancel()
 	conn, err := l.Connect(ctx)
@@ -76,8 +76,8 @@ func (l Layout) cutBy(ctx context.Context, finish func(context.Context, *pglocal
 	return c, g, err
 }
 
-func (l Layout) awaitArchiver(ctx context.Context, g segment, done func() bool) error {
-	for began := time.Now(); !done(); wait.For(ctx, pollPause(began)) {
+func (l Layout) awaitArchiver(ctx context.Context, g walSegment, done func() bool) error {
+	for began := time.Now(); !done(); wait.For(ctx, growingPollInterval(began)) {
 		switch spool, err := os.Stat(l.Spool()); {
 		case ctx.Err() != nil || err != nil:
 			return cmp.Or(ctx.Err(), err)
@@ -88,15 +88,15 @@ func (l Layout) awaitArchiver(ctx context.Context, g segment, done func() bool) 
 	return nil
 }
 
-// switchWAL first commits an empty transaction. A recovery knows that it has reached a time only by a later commit.
-func switchWAL(ctx context.Context, conn *pglocal.Conn, c *engine.Cut) (end segment, err error) {
+// switchWAL commits an empty transaction and switches the WAL segment. Recovery to a point in time needs a later commit to know where to stop.
+func switchWAL(ctx context.Context, conn *pglocal.Conn, c *engine.Cut) (end walSegment, err error) {
 	if err := conn.Exec(ctx, "SELECT txid_current()"); err != nil {
 		return end, err
 	}
-	if c.Activity, err = conn.Value(ctx, askActivity); err != nil {
+	if c.Activity, err = conn.Value(ctx, activityQuery); err != nil {
 		return end, err
 	}
-	// Versions differ on the file of a position between two segments, so only the timeline is taken from its name.
+	// PostgreSQL versions disagree on the file name for a position at a segment boundary, so take only the timeline from that name.
 	text, err := conn.Value(ctx, "SELECT left(pg_walfile_name(l), 8) || ' ' || div(l - '0/1', $1) FROM pg_switch_wal() l", segmentSize)
 	if err == nil {
 		_, err = fmt.Sscanf(text, "%X %d", &end.timeline, &end.number)
@@ -105,9 +105,9 @@ func switchWAL(ctx context.Context, conn *pglocal.Conn, c *engine.Cut) (end segm
 	return end, err
 }
 
-// BaseBackup writes a tar archive of the running primary. It needs the WAL from a Cut before it to one after it.
+// BaseBackup writes a tar archive of the running primary. Restoring it needs the WAL from a Cut before the backup to a Cut after it.
 func (s Server) BaseBackup(ctx context.Context, w io.Writer) error {
-	if err := s.WriteConf(copyingFile, ""); err != nil {
+	if err := s.WriteConf(baseBackupMarkerFile, ""); err != nil {
 		return err
 	}
 	c := s.Command("pg_basebackup", "--pgdata=-", "--format=tar", "--wal-method=none", "--checkpoint=fast", "--no-manifest")
@@ -115,15 +115,15 @@ func (s Server) BaseBackup(ctx context.Context, w io.Writer) error {
 	return runner.Run(ctx, c)
 }
 
-// WAL returns the writer of a tar archive that extends a chain to a cut. first and last are as in state.Archive. The
-// error may be engine.ErrGap.
+// WAL returns a function that writes a tar archive of the WAL needed to extend a chain up to a Cut. first and last are the chain's segments, as in
+// state.Archive. If WAL is missing, the error is engine.ErrGap.
 func (l Layout) WAL(first, last string, to engine.Cut) (func(io.Writer) error, error) {
 	end, ok := parseSegment(to.Segment)
 	if !ok {
 		return nil, fmt.Errorf("%q names no segment", to.Segment)
 	}
-	notes := map[string]string{endFile: to.Segment, tailFile: fmt.Sprintf(tailNote, to.Segment, to.Mark)}
-	text, history, err := l.history(end)
+	notes := map[string]string{endFile: to.Segment, tailFile: fmt.Sprintf(tailFileFormat, to.Segment, to.Mark)}
+	text, history, err := l.readTimelineHistory(end)
 	if err != nil {
 		return nil, err
 	}
@@ -131,10 +131,10 @@ func (l Layout) WAL(first, last string, to engine.Cut) (func(io.Writer) error, e
 		notes[path.Join(walDir, end.historyFile())] = text
 	}
 	base, _ := parseSegment(first)
-	head, _ := parseSegment(last) // no timeline descends from that of a wrong name
-	var needed []segment
+	head, _ := parseSegment(last) // an invalid name gives timeline 0, from which no timeline descends
+	var needed []walSegment
 	if to.Tail == 0 || head != end {
-		needed, err = continuation(base, head, end, history, func(g segment) bool { return l.awaitsSpool(g) || l.hasSpooled(to.Lineage, g) })
+		needed, err = segmentsToExtendChain(base, head, end, history, func(g walSegment) bool { return l.isAwaitingSpool(g) || l.hasSpooled(to.Lineage, g) })
 	}
 	return func(w io.Writer) error {
 		out := tar.NewWriter(w)
@@ -152,12 +152,11 @@ func (l Layout) WAL(first, last string, to engine.Cut) (func(io.Writer) error, e
 				return err
 			}
 		}
-		return endTar(out, notes)
+		return finishTarWithFiles(out, notes)
 	}, err
 }
 
-// history returns the history file of a segment's timeline, and what parseHistory makes of it.
-func (l Layout) history(of segment) (text string, ends []segment, err error) {
+func (l Layout) readTimelineHistory(of walSegment) (text string, ends []walSegment, err error) {
 	if of.timeline <= 1 {
 		return "", nil, nil
 	}
@@ -168,7 +167,7 @@ func (l Layout) history(of segment) (text string, ends []segment, err error) {
 	return string(b), ends, err
 }
 
-func (l Layout) addSegment(out *tar.Writer, lineage string, g segment) error {
+func (l Layout) addSegment(out *tar.Writer, lineage string, g walSegment) error {
 	b, err := l.readSegment(lineage, g)
 	if err != nil {
 		return err
@@ -187,7 +186,7 @@ func addFile(out *tar.Writer, name string, content []byte) error {
 	return err
 }
 
-func endTar(out *tar.Writer, notes map[string]string) error {
+func finishTarWithFiles(out *tar.Writer, notes map[string]string) error {
 	for name, text := range notes {
 		if err := addFile(out, name, []byte(text)); err != nil {
 			return err

@@ -20,23 +20,23 @@ import (
 func TestContinuation(t *testing.T) {
 	for name, c := range map[string]struct {
 		history string
-		end     segment
-		missing segment
+		end     walSegment
+		missing walSegment
 		want    string // "": a gap
 	}{
-		"one timeline":                   {"", segment{1, 12}, segment{}, "1/11 1/12 "},
-		"a segment is lost":              {"", segment{1, 12}, segment{1, 11}, ""},
-		"two promotions":                 {"1\t0/C0000A0\twhy\n\n2\t0/D000000\twhy\n", segment{3, 13}, segment{}, "1/11 2/12 3/13 "},
-		"the replica lacked the end":     {"1\t0/A000100\twhy\n", segment{2, 11}, segment{}, "2/10 2/11 "},
-		"it lacked the backup's end":     {"1\t0/5000100\twhy\n", segment{2, 11}, segment{}, ""},
-		"another branch":                 {"2\t0/B000100\twhy\n", segment{3, 11}, segment{}, ""},
-		"the server is behind the chain": {"", segment{1, 10}, segment{}, ""},
+		"one timeline":                   {"", walSegment{1, 12}, walSegment{}, "1/11 1/12 "},
+		"a segment is lost":              {"", walSegment{1, 12}, walSegment{1, 11}, ""},
+		"two promotions":                 {"1\t0/C0000A0\twhy\n\n2\t0/D000000\twhy\n", walSegment{3, 13}, walSegment{}, "1/11 2/12 3/13 "},
+		"the replica lacked the end":     {"1\t0/A000100\twhy\n", walSegment{2, 11}, walSegment{}, "2/10 2/11 "},
+		"it lacked the backup's end":     {"1\t0/5000100\twhy\n", walSegment{2, 11}, walSegment{}, ""},
+		"another branch":                 {"2\t0/B000100\twhy\n", walSegment{3, 11}, walSegment{}, ""},
+		"the server is behind the chain": {"", walSegment{1, 10}, walSegment{}, ""},
 	} {
 		history, err := parseHistory(c.history)
 		if err != nil {
 			t.Fatal(name, err)
 		}
-		needed, err := continuation(segment{1, 5}, segment{1, 10}, c.end, history, func(g segment) bool { return g != c.missing })
+		needed, err := segmentsToExtendChain(walSegment{1, 5}, walSegment{1, 10}, c.end, history, func(g walSegment) bool { return g != c.missing })
 		got := ""
 		for _, g := range needed {
 			got += fmt.Sprintf("%d/%d ", g.timeline, g.number)
@@ -52,7 +52,7 @@ func FuzzContinuation(f *testing.F) {
 	f.Fuzz(func(t *testing.T, text, name string) {
 		history, _ := parseHistory(text)
 		end, _ := parseSegment(name)
-		needed, err := continuation(segment{1, 5}, segment{1, 10}, end, history, func(g segment) bool { return g.number < 100 })
+		needed, err := segmentsToExtendChain(walSegment{1, 5}, walSegment{1, 10}, end, history, func(g walSegment) bool { return g.number < 100 })
 		if err == nil && (needed[0].number > 11 || needed[len(needed)-1].number != end.number) {
 			t.Errorf("%v does not lead to %v", needed, end)
 		}
@@ -97,11 +97,11 @@ func TestChainRecovers_Long(t *testing.T) {
 		end, err = s.Cut(ctx)
 		ok(err)
 		overlooked, _ := parseSegment(middle.Segment)
-		ok(os.Remove(s.spooled(middle.Lineage, overlooked)))
+		ok(os.Remove(s.spoolPath(middle.Lineage, overlooked)))
 		if _, err := s.WAL(begin.Segment, begin.Segment, end); !errors.Is(err, engine.ErrGap) {
 			t.Errorf("a segment that the spool has lost: %v", err)
 		}
-		ok(os.Remove(s.archiveStatus(overlooked, ".done"))) // as on a standby whose primary died just after it
+		ok(os.Remove(s.archiveStatusFile(overlooked, ".done"))) // as on a standby whose primary died just after it
 		wal, err := s.WAL(begin.Segment, begin.Segment, end)
 		ok(err)
 		if size := untar(chain, wal); size > 1<<20 {

@@ -16,19 +16,19 @@ const (
 	providerICU  = "i"
 )
 
-// databaseVersionsSince is the major version from which a database records the version of its collation.
-const databaseVersionsSince = 15
+// firstMajorWithCollationVersion is the first PostgreSQL version in which a database records the version of its collation.
+const firstMajorWithCollationVersion = 15
 
-// askDatabases lists them with the provider of their collation; "" if that sorts by code point. Those that are being loaded or were
-// replaced serve nobody. The verb is for an expression that says whether the version has changed.
-const askDatabases = `SELECT datname, datallowconn AND datconnlimit <> -2 AND datname !~ '[.]stopped$',
+// databaseCollationsQuery lists the databases in use, each with its collation's provider ("" if it sorts by code point). %s is replaced by an
+// expression that tells whether the collation's version has changed.
+const databaseCollationsQuery = `SELECT datname, datallowconn AND datconnlimit <> -2 AND datname !~ '[.]stopped$',
 	CASE WHEN provider <> 'c' OR datcollate !~* '^(C|POSIX)([.]|$)' THEN provider END, %s
 	FROM pg_database d, to_jsonb(d) j, coalesce(j->>'datlocprovider', 'c') provider
 	WHERE datname NOT IN ('template0', 'template1') AND datname !~ '[.](loading|old([.]\d+)?|damaged\d*)$' ORDER BY datname`
 
-// askOrdered lists the indexes and the tables with ranges that use a collation, with its provider and whether its version has
-// changed. $1 and $2 say that of the database's own. pg_depend has the collations in expressions and conditions.
-const askOrdered = `SELECT DISTINCT relation::regclass::text, CASE collprovider WHEN 'd' THEN $1 ELSE collprovider::text END,
+// collatedRelationsQuery lists the indexes and range-partitioned tables that use a collation, with its provider and whether its version has changed.
+// $1 and $2 give those values for the database's default collation. pg_depend has the collations used in expressions and predicates.
+const collatedRelationsQuery = `SELECT DISTINCT relation::regclass::text, CASE collprovider WHEN 'd' THEN $1 ELSE collprovider::text END,
 	CASE collprovider WHEN 'd' THEN $2::bool ELSE collversion <> pg_collation_actual_version(c.oid) END
 	FROM (SELECT indexrelid, unnest(indcollation::oid[]) FROM pg_index
 		UNION SELECT partrelid, unnest(partcollation::oid[]) FROM pg_partitioned_table WHERE partstrat = 'r'
@@ -36,8 +36,8 @@ const askOrdered = `SELECT DISTINCT relation::regclass::text, CASE collprovider 
 	JOIN pg_collation c ON c.oid = used JOIN pg_class r ON r.oid = relation
 	WHERE relpersistence <> 't' AND (collprovider <> 'c' OR collcollate !~* '^(C|POSIX)([.]|$)') ORDER BY 1`
 
-// survey is an answer of Collations. It holds while the server runs and nobody writes.
-type survey struct {
+// cachedCollationUse is a cached result of Collations. It is valid until the server restarts or a transaction writes.
+type cachedCollationUse struct {
 	activity string
 	use      types.CollationUse
 }
@@ -52,17 +52,17 @@ func (m *Module) Collations(ctx context.Context, stateDir string) (types.Collati
 		return types.CollationUse{}, err
 	}
 	defer c.Close()
-	activity, err := c.Value(ctx, askActivity+" || pg_postmaster_start_time()")
-	known, _ := m.surveys.Load(stateDir)
-	if last, _ := known.(survey); err != nil || last.activity == activity {
+	activity, err := c.Value(ctx, activityQuery+" || pg_postmaster_start_time()")
+	known, _ := m.collationCache.Load(stateDir)
+	if last, _ := known.(cachedCollationUse); err != nil || last.activity == activity {
 		return last.use, err
 	}
 	changed := "false"
-	if pglocal.ServerMajor(l.Sockets()) >= databaseVersionsSince {
+	if pglocal.ServerMajor(l.Sockets()) >= firstMajorWithCollationVersion {
 		changed = "datcollversion <> pg_database_collation_actual_version(d.oid)"
 	}
-	databases, err := c.Query(ctx, fmt.Sprintf(askDatabases, changed))
-	var found ordered
+	databases, err := c.Query(ctx, fmt.Sprintf(databaseCollationsQuery, changed))
+	var found collationDependents
 	for _, d := range databases {
 		if err == nil {
 			err = found.addDatabase(ctx, l, d[0], d[1] == "true", d[2], d[3] == "true")
@@ -72,14 +72,14 @@ func (m *Module) Collations(ctx context.Context, stateDir string) (types.Collati
 		return types.CollationUse{}, err
 	}
 	use := types.CollationUse{LibC: types.ListNames(found.libC), ICU: types.ListNames(found.icu), Stale: types.ListNames(found.stale)}
-	m.surveys.Store(stateDir, survey{activity, use})
+	m.collationCache.Store(stateDir, cachedCollationUse{activity, use})
 	return use, nil
 }
 
-// ordered names what depends on a collation, as in types.CollationUse.
-type ordered struct{ libC, icu, stale []string }
+// collationDependents lists the indexes and databases whose sort order depends on a collation library, as in types.CollationUse.
+type collationDependents struct{ libC, icu, stale []string }
 
-func (o *ordered) add(name, provider string, changed bool) {
+func (o *collationDependents) add(name, provider string, changed bool) {
 	once := func(names []string) []string {
 		if len(names) > 0 && names[len(names)-1] == name {
 			return names
@@ -99,14 +99,14 @@ func (o *ordered) add(name, provider string, changed bool) {
 	}
 }
 
-// addDatabase counts a database's own collation even if no index names it: conditions and JSON use it without saying so.
-func (o *ordered) addDatabase(ctx context.Context, l Layout, name string, open bool, provider string, changed bool) error {
+// addDatabase adds a database's indexes, and its default collation even if no index names it: predicates and JSON use that implicitly.
+func (o *collationDependents) addDatabase(ctx context.Context, l Layout, name string, open bool, provider string, changed bool) error {
 	var rows [][]string
 	if open {
 		c, err := pglocal.Connect(ctx, l.Sockets(), name)
 		if err == nil {
 			defer c.Close()
-			rows, err = c.Query(ctx, askOrdered, provider, changed)
+			rows, err = c.Query(ctx, collatedRelationsQuery, provider, changed)
 		}
 		if err != nil {
 			return fmt.Errorf("read the indexes of database %q: %w", name, err)

@@ -13,12 +13,12 @@ import (
 	"github.com/isonomia-mesh/isonomia/model/state"
 )
 
-const ruleHeader = "# epoch %d, index %d\n"
+const commitRuleHeaderFormat = "# epoch %d, index %d\n"
 
-// ruling is held, by layout, while a commit rule is compared and written.
-var ruling locks.ByName
+// commitRuleLocks has one lock per data directory, held while its commit rule is compared and written.
+var commitRuleLocks locks.ByName
 
-// StandbyNames returns a rule as the value of synchronous_standby_names. A standby's application_name is the id of its node.
+// StandbyNames converts a commit rule to a value of synchronous_standby_names. A standby's application_name is its node's id.
 func StandbyNames(rule state.CommitRule) string {
 	if rule.Blocked {
 		return pglocal.NoStandby
@@ -33,37 +33,37 @@ func StandbyNames(rule state.CommitRule) string {
 	return fmt.Sprintf("FIRST %d (%s)", len(names), strings.Join(names, ", "))
 }
 
-func ruleLine(rule state.CommitRule) string {
+func commitRuleConfigLine(rule state.CommitRule) string {
 	return Settings{"synchronous_standby_names": StandbyNames(rule)}.String()
 }
 
-// WriteCommitRule durably stores a rule, unless the stored one is newer. It reports whether a running server needs a Reload.
+// WriteCommitRule durably stores which replicas commits wait for, unless the stored rule is newer. It reports whether the server needs a Reload.
 func (l Layout) WriteCommitRule(rule state.CommitRule) (changed bool, err error) {
-	defer ruling.Lock(string(l))()
+	defer commitRuleLocks.Lock(string(l))()
 	var stored state.CommitRule
-	text, err := os.ReadFile(l.Conf(commitsFile))
+	text, err := os.ReadFile(l.Conf(commitRuleFile))
 	if err == nil {
-		_, err = fmt.Sscanf(string(text), ruleHeader, &stored.Epoch, &stored.Index)
+		_, err = fmt.Sscanf(string(text), commitRuleHeaderFormat, &stored.Epoch, &stored.Index)
 	}
 	if err != nil && !errors.Is(err, fs.ErrNotExist) {
-		return false, fmt.Errorf("read the settings for synchronous commits in %s: %w", l.Conf(commitsFile), err)
+		return false, fmt.Errorf("read the settings for synchronous commits in %s: %w", l.Conf(commitRuleFile), err)
 	}
 	if rule.OlderThan(stored) {
 		return false, nil
 	}
-	return !strings.HasSuffix(string(text), ruleLine(rule)), l.WriteConf(commitsFile, fmt.Sprintf(ruleHeader, rule.Epoch, rule.Index)+ruleLine(rule))
+	return !strings.HasSuffix(string(text), commitRuleConfigLine(rule)), l.WriteConf(commitRuleFile, fmt.Sprintf(commitRuleHeaderFormat, rule.Epoch, rule.Index)+commitRuleConfigLine(rule))
 }
 
-// blockUnlessRuled keeps a server that was never given a rule from acknowledging commits.
-func (l Layout) blockUnlessRuled() error {
-	defer ruling.Lock(string(l))()
-	if _, err := os.Stat(l.Conf(commitsFile)); !errors.Is(err, fs.ErrNotExist) {
+// blockCommitsIfNoRule writes a blocking commit rule if there is none yet, so that such a server acknowledges no commits.
+func (l Layout) blockCommitsIfNoRule() error {
+	defer commitRuleLocks.Lock(string(l))()
+	if _, err := os.Stat(l.Conf(commitRuleFile)); !errors.Is(err, fs.ErrNotExist) {
 		return err
 	}
-	return l.WriteConf(commitsFile, fmt.Sprintf(ruleHeader, 0, 0)+ruleLine(state.CommitRule{Blocked: true}))
+	return l.WriteConf(commitRuleFile, fmt.Sprintf(commitRuleHeaderFormat, 0, 0)+commitRuleConfigLine(state.CommitRule{Blocked: true}))
 }
 
-// Reload has the running server read its configuration again. It does not wait for that.
+// Reload asks the running server to read its configuration again, without waiting until it has.
 func (l Layout) Reload(ctx context.Context) error {
 	_, err := l.Ask(ctx, "SELECT pg_reload_conf()")
 	return err

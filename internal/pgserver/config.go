@@ -16,21 +16,20 @@ import (
 	"github.com/isonomia-mesh/isonomia/model/state"
 )
 
-// The generated files.
+// Names of the generated configuration files.
 const (
-	configFile   = "postgresql.conf"
-	accessFile   = "pg_hba.conf"
-	identFile    = "pg_ident.conf"
-	commitsFile  = "commits.conf"
-	passwdFile   = "passwd"
-	programsFile = "programs" // the directory of those that ran the data last
+	configFile     = "postgresql.conf"
+	hbaFile        = "pg_hba.conf"
+	identFile      = "pg_ident.conf"
+	commitRuleFile = "commits.conf"
+	passwdFile     = "passwd"
+	programsFile   = "programs" // holds the path of the PostgreSQL programs that last ran on the data
 )
 
-// alteredFile is where ALTER SYSTEM writes, in PGDATA.
-const alteredFile = "postgresql.auto.conf"
+const alterSystemFile = "postgresql.auto.conf"
 
-// access lets the superuser in through the private socket only.
-func (s Server) access() string {
+// hbaConfig returns the content of pg_hba.conf, which admits the superuser only through the private socket.
+func (s Server) hbaConfig() string {
 	network := "host"
 	if s.requiresTLS() {
 		network = "hostssl"
@@ -41,12 +40,12 @@ host all,replication postgres all reject
 ` + network + " all,replication all all scram-sha-256\n"
 }
 
-// Settings are PostgreSQL's, by their names in lower case.
+// Settings maps PostgreSQL setting names, in lower case, to their values.
 type Settings map[string]string
 
 var (
-	settingName = regexp.MustCompile(`^[a-z_][a-z0-9_]*(\.[a-z_][a-z0-9_]*)?$`)
-	quoteValue  = strings.NewReplacer(`\`, `\\`, `'`, `''`, "\n", `\n`, "\r", `\r`)
+	settingNamePattern = regexp.MustCompile(`^[a-z_][a-z0-9_]*(\.[a-z_][a-z0-9_]*)?$`)
+	quoteValue         = strings.NewReplacer(`\`, `\\`, `'`, `''`, "\n", `\n`, "\r", `\r`)
 )
 
 // String returns the lines of a configuration file.
@@ -58,9 +57,9 @@ func (all Settings) String() string {
 	return b.String()
 }
 
-// defaults depend on the model alone, because a standby needs limits that are as high as its primary's.
-func defaults(needs map[string]int64) Settings {
-	const unit = 1000 // of needs
+// defaultSettings derives settings from the service's declared resources, not the machine, because a standby's limits must match its primary's.
+func defaultSettings(needs map[string]int64) Settings {
+	const unit = 1000 // needs are given in thousandths
 	all := Settings{"timezone": "UTC", "log_timezone": "UTC", "lc_messages": "C", "log_line_prefix": "[%p] %q%u@%d ",
 		"default_text_search_config": "pg_catalog.english", "password_encryption": "scram-sha-256", "superuser_reserved_connections": "8",
 		"checkpoint_completion_target": "0.9", "max_slot_wal_keep_size": "4GB"}
@@ -78,13 +77,13 @@ func defaults(needs map[string]int64) Settings {
 	return all
 }
 
-// owned returns the settings that a model cannot weaken.
-func (s Server) owned() Settings {
+// enforcedSettings returns the PostgreSQL settings that Isonomia relies on, and that a user's model cannot weaken.
+func (s Server) enforcedSettings() Settings {
 	all := Settings{"fsync": "on", "full_page_writes": "on", "synchronous_commit": "on", "wal_level": "replica", "wal_log_hints": "on",
 		"hot_standby": "on", "max_wal_senders": "40", "max_replication_slots": "40", "synchronous_standby_names": "",
-		"data_directory": s.Data(), "hba_file": s.Conf(accessFile), "ident_file": s.Conf(identFile), "logging_collector": "off", "log_destination": "stderr",
-		"archive_mode": "always", "archive_command": archiveCommand, // a standby may have to continue the chain
-		// The path is relative to PGDATA, because the whole one may be too long for a socket.
+		"data_directory": s.Data(), "hba_file": s.Conf(hbaFile), "ident_file": s.Conf(identFile), "logging_collector": "off", "log_destination": "stderr",
+		"archive_mode": "always", "archive_command": archiveCommand, // standbys archive too, because a promoted one must continue the WAL chain
+		// The path is relative to PGDATA, because the absolute path may be too long for a socket.
 		"unix_socket_directories": "../" + socketsName, "unix_socket_permissions": "0700", "unix_socket_group": "",
 		"listen_addresses": cmp.Or(s.In.Spec.Host, "*")}
 	for _, port := range s.In.Spec.Ports {
@@ -93,35 +92,35 @@ func (s Server) owned() Settings {
 	return all
 }
 
-// strengthens reports whether a model may put value in the place of an owned one.
-func strengthens(name, value, owned string) bool {
+// isStrongerSetting reports whether a user's value is stricter or larger than the enforced one, and so may replace it.
+func isStrongerSetting(name, value, owned string) bool {
 	switch name {
 	case "wal_level":
 		return value == "logical"
 	case "synchronous_commit":
 		return value == "remote_apply"
 	case "max_wal_senders", "max_replication_slots":
-		n, _ := strconv.Atoi(value) // 0 is not more
+		n, _ := strconv.Atoi(value) // an invalid number gives 0, which is not larger
 		least, _ := strconv.Atoi(owned)
 		return n > least
 	}
 	return false
 }
 
-// settings returns the defaults, overridden by the model's settings, then by the owned ones, then by those of the server's role.
+// settings returns the defaults, overridden by the user's settings, then by the enforced ones, then by those of the server's role.
 func (s Server) settings(role Settings) (Settings, error) {
-	all, given, owned := defaults(s.In.Spec.Needs), s.In.Settings, s.owned()
+	all, given, owned := defaultSettings(s.In.Spec.Needs), s.In.Settings, s.enforcedSettings()
 	if s.image != nil {
-		all, given, owned = Settings{}, s.image.settings, s.ownedInImage()
+		all, given, owned = Settings{}, s.image.settings, s.enforcedImageSettings()
 	}
 	for written, value := range given {
 		switch name := strings.ToLower(written); {
-		case strings.HasPrefix(name, Type) && !strings.Contains(name, "."): // the module's own
-		case !settingName.MatchString(name) || slices.Contains([]string{"include", "include_dir", "include_if_exists"}, name) || strings.ContainsRune(value, 0):
+		case strings.HasPrefix(name, Type) && !strings.Contains(name, "."): // a setting for this module, not for PostgreSQL
+		case !settingNamePattern.MatchString(name) || slices.Contains([]string{"include", "include_dir", "include_if_exists"}, name) || strings.ContainsRune(value, 0):
 			return nil, fmt.Errorf("setting %q: the name or the value is not valid for PostgreSQL", written)
 		case name == "max_slot_wal_keep_size" && strings.Contains(value, "-"):
 			return nil, fmt.Errorf("setting %s: without a limit, the WAL that is kept for an offline replica would fill the disk", name)
-		case strengthens(name, strings.ToLower(value), owned[name]):
+		case isStrongerSetting(name, strings.ToLower(value), owned[name]):
 			owned[name] = value
 		default:
 			all[name] = value
@@ -133,35 +132,35 @@ func (s Server) settings(role Settings) (Settings, error) {
 	return all, nil
 }
 
-// WriteConfig writes the configuration. role has the settings of a primary, a standby or a recovery. A running server needs a Reload.
+// WriteConfig writes the configuration files. role holds the extra settings for a primary, standby or recovery. A running server needs a Reload.
 func (s Server) WriteConfig(role Settings) error {
 	all, err := s.settings(role)
 	if err == nil {
 		err = s.MakeDirs()
 	}
-	access, inherited := s.access(), ""
+	access, inherited := s.hbaConfig(), ""
 	if err == nil && s.image != nil {
 		inherited = s.inheritedConfig()
-		access, err = s.inheritedAccess()
+		access, err = s.inheritedHBAConfig()
 	}
 	if err != nil {
 		return err
 	}
-	if err := errors.Join(s.WriteConf(accessFile, access), s.prepareCertificate(all), s.WriteConf(identFile, ""), s.blockUnlessRuled(), s.prepareSpool()); err != nil {
+	if err := errors.Join(s.WriteConf(hbaFile, access), s.prepareCertificate(all), s.WriteConf(identFile, ""), s.blockCommitsIfNoRule(), s.prepareSpool()); err != nil {
 		return err
 	}
-	return s.WriteConf(configFile, inherited+all.String()+Settings{"include": commitsFile}.String())
+	return s.WriteConf(configFile, inherited+all.String()+Settings{"include": commitRuleFile}.String())
 }
 
-// forbidAlterSystem makes ALTER SYSTEM fail: it would override the commit rule, and on one node only. Before version 17 there is
-// no setting for that, so a directory takes the place of the statement's temporary file.
+// forbidAlterSystem makes ALTER SYSTEM fail, because it could override the commit rule, and would affect only one node. PostgreSQL before 17 has no
+// setting for that, so a directory is put where the statement creates its temporary file.
 func (s Server) forbidAlterSystem() error {
-	if text, err := s.note(alteredFile); err != nil || text != "" {
-		if err := s.WriteData(alteredFile, ""); err != nil {
+	if text, err := s.readSmallFile(alterSystemFile); err != nil || text != "" {
+		if err := s.WriteData(alterSystemFile, ""); err != nil {
 			return err
 		}
 	}
-	path := filepath.Join(s.Data(), alteredFile+".tmp")
+	path := filepath.Join(s.Data(), alterSystemFile+".tmp")
 	if fi, err := os.Lstat(path); err == nil && fi.IsDir() {
 		return nil
 	}

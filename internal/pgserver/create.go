@@ -11,7 +11,7 @@ import (
 	"github.com/isonomia-mesh/isonomia/internal/pgserver/pglocal"
 )
 
-// Create makes the data of a new server. Data that the cluster knows to be here are never made again.
+// Create initialises the data directory of a new server. If the cluster expects data here and it is missing, Create fails instead.
 func (m *Module) Create(ctx context.Context, in activate.Instance) error {
 	if there, err := Layout(in.StateDir).HasData(); err != nil || there {
 		return err
@@ -27,7 +27,7 @@ func (m *Module) Create(ctx context.Context, in activate.Instance) error {
 		err = s.Replace(func(fresh Server) error { return m.initialise(ctx, fresh) })
 	}
 	if err != nil {
-		return fmt.Errorf("create the data of %q: %w", in.Service, s.explainFull(err))
+		return fmt.Errorf("create the data of %q: %w", in.Service, s.explainDiskFull(err))
 	}
 	return nil
 }
@@ -39,10 +39,10 @@ func (m *Module) initialise(ctx context.Context, fresh Server) error {
 	return fresh.initdb(ctx)
 }
 
-// initdb fills an empty PGDATA. Texts sort by code point, so indexes are valid with every node's C library.
+// initdb fills an empty PGDATA. Text sorts by code point, so that indexes are valid with every node's C library.
 func (s Server) initdb(ctx context.Context) error {
 	by := s
-	if nobody := runner.Nobody(); nobody != nil && !confine.CanView() { // without mounts, the server's user cannot be given a name
+	if nobody := runner.Nobody(); nobody != nil && !confine.CanView() { // without a mount namespace, the server's user cannot get the passwd entry that initdb needs
 		by.Owner = &statedir.Owner{UID: int(nobody.UID), GID: int(nobody.GID)}
 	}
 	if err := by.OwnDir(s.Data()); err != nil {

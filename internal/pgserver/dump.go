@@ -15,11 +15,10 @@ var _ interface {
 
 const majorFact = "major"
 
-// Facts returns those of a snapshot of data of a major version. A payload without facts is from elsewhere.
+// Facts returns the snapshot metadata for data of a major version. A snapshot without such metadata was imported from elsewhere.
 func Facts(major int) map[string]string { return map[string]string{majorFact: strconv.Itoa(major)} }
 
-// Dump returns PGDATA as it is: shut down, crashed, a standby's or damaged. Load recovers it. The snapshots of a
-// running server are chains instead.
+// Dump returns PGDATA unchanged, even if it is crashed, damaged or a standby's; Load recovers it. A running server is snapshotted as a WAL chain.
 func (m *Module) Dump(_ context.Context, in activate.Instance, _ string, final bool) (activate.Payload, error) {
 	l := Layout(in.StateDir)
 	switch there, err := l.HasData(); {
@@ -32,13 +31,13 @@ func (m *Module) Dump(_ context.Context, in activate.Instance, _ string, final b
 	}
 	major, err := l.DataMajor()
 	p := activate.Payload{Dir: l.Data(), Facts: Facts(major), Live: !final}
-	if err == nil { // a restore keeps damaged data too
+	if err == nil { // an unreadable version is no error, because damaged data is also saved before a restore
 		p.Server = fmt.Sprint(Type, " ", major)
 	}
 	return p, nil
 }
 
-// Verify compares the version. Load has already recovered the data.
+// Verify checks only that the major version matches the snapshot's, because Load has already recovered the data.
 func (m *Module) Verify(_ context.Context, in activate.Instance, p activate.Payload) error {
 	major, err := Layout(in.StateDir).DataMajor()
 	if err != nil {

@@ -25,10 +25,10 @@ func TestFailedStepLeavesTheData(t *testing.T) {
 		"live/recovery.signal": Standby.signalRecovery,
 		"conf/" + demotedFile:  promote,
 		"conf/" + programsFile: launch,
-		"conf/" + accessFile:   launch,
+		"conf/" + hbaFile:      launch,
 	} {
 		r, s := replicaFiles(t)
-		r.must(s.WriteData(alteredFile, "evidence"), os.MkdirAll(filepath.Join(string(s.Layout), obstacle, "full"), 0o700))
+		r.must(s.WriteData(alterSystemFile, "evidence"), os.MkdirAll(filepath.Join(string(s.Layout), obstacle, "full"), 0o700))
 		r.refused(work(s), filepath.Base(obstacle))
 		if role, err := s.Role(); role != engine.Replica || s.Altered() == "" {
 			t.Errorf("a directory at %s leaves role %d, altered %q: %v", obstacle, role, s.Altered(), err)
@@ -48,7 +48,7 @@ func TestRewindLeavesDataThatItCannotMoveAside(t *testing.T) {
 func TestUnreadableSettingsCountAsAltered(t *testing.T) {
 	t.Parallel()
 	r, s := replicaFiles(t)
-	if r.must(s.WriteData(alteredFile, strings.Repeat("#", maxNote+1))); s.Altered() == "" {
+	if r.must(s.WriteData(alterSystemFile, strings.Repeat("#", maxSmallFileBytes+1))); s.Altered() == "" {
 		t.Error("a file that is too long to read passes for an empty one")
 	}
 	if r.must(s.ResetAltered()); s.Altered() != "" {

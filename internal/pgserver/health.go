@@ -12,13 +12,13 @@ import (
 	"github.com/isonomia-mesh/isonomia/internal/wait"
 )
 
-// checkAgain is the pause after a refused session, each of which is a line in the server's log.
-const checkAgain = time.Second
+// refusedSessionRetryDelay is the health check's pause after a refused session, because each refusal adds a line to the server's log.
+const refusedSessionRetryDelay = time.Second
 
-// Check implements activate.HealthChecker. It fails only if the server takes no connection, or refuses every session, for the whole
-// timeout. A restart would not help one that is full, slow or locked, and would begin a recovery anew.
+// Check implements activate.HealthChecker. It fails only if the server accepts no connection, or refuses every session for the whole timeout. A
+// restart would not help a server that is at its connection limit, slow or locked, and would start a recovery over.
 func (m *Module) Check(ctx context.Context, in activate.Instance) error {
-	if h := in.Spec.Health; h != nil && len(h.Command) > 0 { // a drill's verify, in an image
+	if h := in.Spec.Health; h != nil && len(h.Command) > 0 { // a restore drill's verify command, for a server that runs from an image
 		return m.run.Check(ctx, in)
 	}
 	l, timeout := Layout(in.StateDir), pingTimeout
@@ -30,35 +30,34 @@ func (m *Module) Check(ctx context.Context, in activate.Instance) error {
 	if err := pglocal.Greet(ctx, l.Sockets()); err != nil {
 		return fmt.Errorf("connect to the PostgreSQL server: %w", err)
 	}
-	pid, status := l.postmaster()
-	refusal := l.refusal(ctx)
+	pid, status := l.postmasterStatus()
+	refusal := l.sessionRefusal(ctx)
 	if refusal == nil {
 		return nil
 	}
 	for was := recoveryProgress(pid); ; {
-		wait.For(ctx, checkAgain)
+		wait.For(ctx, refusedSessionRetryDelay)
 		if now := recoveryProgress(pid); now != was && (status == "starting" || strings.Contains(was+now, ": startup")) {
 			return nil
 		}
 		if ctx.Err() != nil {
 			return fmt.Errorf("the PostgreSQL server has refused sessions for %v: %w", timeout, refusal)
 		}
-		if err := l.refusal(ctx); err == nil && ctx.Err() == nil {
+		if err := l.sessionRefusal(ctx); err == nil && ctx.Err() == nil {
 			return nil
 		}
 	}
 }
 
-// refusal returns why the server refuses a session, unless that is for its load. One that is not open in time waits for a lock
-// or for its turn.
-func (l Layout) refusal(ctx context.Context) error {
+// sessionRefusal returns the error with which the server refuses a session. Overload and timeouts do not count: such a session is just waiting.
+func (l Layout) sessionRefusal(ctx context.Context) error {
 	err := l.Ping(ctx)
 	if err == nil {
-		if rows, _ := l.Ask(ctx, "SELECT "+lostDatabases); len(rows) > 0 && rows[0][0] != "" { // the next ping judges a failure
-			return filesLost(rows[0][0])
+		if rows, _ := l.Ask(ctx, "SELECT "+lostDatabasesSQL); len(rows) > 0 && rows[0][0] != "" { // if this query fails, the next ping reports it
+			return databaseFilesLostError(rows[0][0])
 		}
 	}
-	if err == nil || ctx.Err() != nil || errors.Is(err, context.DeadlineExceeded) || isForLoad(err) {
+	if err == nil || ctx.Err() != nil || errors.Is(err, context.DeadlineExceeded) || isOverloadError(err) {
 		return nil
 	}
 	return err

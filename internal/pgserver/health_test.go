@@ -44,7 +44,7 @@ func TestCheckTellsHungFromBusy_Long(t *testing.T) {
 	says("")
 	r.must(held.Exec(ctx, "ROLLBACK"))
 
-	pid, _ := r.layout().postmaster()
+	pid, _ := r.layout().postmasterStatus()
 	if pid == 0 {
 		t.Fatal("no postmaster")
 	}

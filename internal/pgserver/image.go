@@ -18,27 +18,27 @@ import (
 	"github.com/isonomia-mesh/isonomia/activate/statedir"
 )
 
-// image has the programs of a server. They run as the service's user in the node's network, like the node's own.
+// image is a container image that provides a server's programs. They run as the service's user in the node's network, like installed programs.
 type image struct {
 	*process.Image
-	settings Settings // of the service's command
+	settings Settings // parsed from the service's command line
 	port     string
-	place    string // of PGDATA in the volume
+	place    string // path of PGDATA within the volume
 }
 
 const (
-	usualPort = "5432"
-	// usualSockets is where the clients in an image look for the server.
-	usualSockets = "/var/run/postgresql"
-	// toolSockets is a short path for Layout.Sockets in an image.
-	toolSockets = "/run/isonomia-postgresql"
+	defaultPort = "5432"
+	// defaultSocketDir is where PostgreSQL clients inside an image look for the server's socket.
+	defaultSocketDir = "/var/run/postgresql"
+	// imageSocketDir is where Layout.Sockets is mounted inside an image. It is short enough for a socket path.
+	imageSocketDir = "/run/isonomia-postgresql"
 )
 
-// imagePrograms are those that an image must have. Without pg_rewind, a former primary is cloned.
-var imagePrograms = []string{"pg_basebackup", "pg_checksums", "pg_controldata", "sh", "cat", "stat"}
+// requiredImagePrograms must exist in an image. pg_rewind is optional: without it, a former primary is cloned instead.
+var requiredImagePrograms = []string{"pg_basebackup", "pg_checksums", "pg_controldata", "sh", "cat", "stat"}
 
-// imageReleases has the Programs of images, by package and path. A package never changes.
-var imageReleases sync.Map
+// imageProgramsCache caches the Programs of each image, by package and path. Packages are immutable, so entries never expire.
+var imageProgramsCache sync.Map
 
 func (s Server) withImage(ctx context.Context) (Server, error) {
 	opened, err := process.OpenImage(s.In)
@@ -49,13 +49,13 @@ func (s Server) withImage(ctx context.Context) (Server, error) {
 	if err != nil {
 		return s, err
 	}
-	s.image = &image{Image: opened, settings: settings, port: cmp.Or(settings["port"], opened.Env()["PGPORT"], usualPort)}
+	s.image = &image{Image: opened, settings: settings, port: cmp.Or(settings["port"], opened.Env()["PGPORT"], defaultPort)}
 	s.image.place, _ = opened.PlaceInVolume()
 	program, err := opened.Find(opened.Arguments()[0])
 	if err != nil {
 		return s, err
 	}
-	known, _ := imageReleases.Load(s.In.Package + program)
+	known, _ := imageProgramsCache.Load(s.In.Package + program)
 	if s.Programs, _ = known.(Programs); s.Major != 0 {
 		return s, nil
 	}
@@ -65,26 +65,26 @@ func (s Server) withImage(ctx context.Context) (Server, error) {
 		s.Programs, err = parseRelease(s.Bin, said)
 	}
 	if err == nil {
-		imageReleases.Store(s.In.Package+program, s.Programs)
+		imageProgramsCache.Store(s.In.Package+program, s.Programs)
 	}
 	return s, err
 }
 
-// inImage has a command run in the image, where it sees only the server's directory.
+// inImage changes a command to run inside the server's image, where it sees only the server's directory of the host.
 func (s Server) inImage(c runner.Command) runner.Command {
 	var env []string
 	for name, value := range withoutClientVariables(s.image.Env()) {
 		env = append(env, name+"="+value)
 	}
-	c.View, c.Env = nil, slices.Concat(env, c.Env, []string{"LC_ALL=C", "PGHOST=" + toolSockets, "PGPORT=" + s.image.port})
-	c.Stdin, c.Stdout = strings.NewReader(""), io.Discard // or root would open /dev/null where the image decides what that is
+	c.View, c.Env = nil, slices.Concat(env, c.Env, []string{"LC_ALL=C", "PGHOST=" + imageSocketDir, "PGPORT=" + s.image.port})
+	c.Stdin, c.Stdout = strings.NewReader(""), io.Discard // use pipes, or root would open a /dev/null that the image controls
 	c.System = s.In.System
 	c.Enter = s.image.Enter(confine.Bind{From: statedir.RealPath(string(s.Layout)), At: string(s.Layout)},
-		confine.Bind{From: s.Data(), At: s.image.DataDir}, confine.Bind{From: s.Sockets(), At: toolSockets})
+		confine.Bind{From: s.Data(), At: s.image.DataDir}, confine.Bind{From: s.Sockets(), At: imageSocketDir})
 	return c
 }
 
-// withoutClientVariables drops those of libpq. PGPASSWORD, for one, would take the place of a replica's password.
+// withoutClientVariables removes libpq's environment variables. PGPASSWORD, for example, would override a replica's password.
 func withoutClientVariables(env map[string]string) map[string]string {
 	env = maps.Clone(env)
 	maps.DeleteFunc(env, func(name, _ string) bool {
@@ -93,12 +93,12 @@ func withoutClientVariables(env map[string]string) map[string]string {
 	return env
 }
 
-// checkImage refuses an image or a command with which the server could not work. Without an image it returns nil.
+// checkImage returns an error if the service's image or command cannot work with replicas. Without an image, it returns nil.
 func (s Server) checkImage() error {
 	if s.image == nil {
 		return nil
 	}
-	for _, name := range imagePrograms {
+	for _, name := range requiredImagePrograms {
 		if _, err := s.image.Find(s.program(name)); err != nil {
 			return fmt.Errorf("the service's image lacks the program %s, which replicas need", name)
 		}
@@ -117,12 +117,12 @@ func (s Server) checkImage() error {
 		}
 	}
 	if major, _ := s.DataMajor(); s.In.Known && major != 0 { // Start reports missing data
-		return s.checkImageOpens(major)
+		return s.checkImageMatchesDataVersion(major)
 	}
 	return nil
 }
 
-func (s Server) checkImageOpens(major int) error {
+func (s Server) checkImageMatchesDataVersion(major int) error {
 	if major == s.Major {
 		return nil
 	}

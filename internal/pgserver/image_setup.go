@@ -12,13 +12,13 @@ import (
 )
 
 const (
-	// setupModule is the keeper's prefix for entry points that fill new data.
+	// setupModule is the module name under which the keeper (process supervisor) runs an image's entry point to initialise new data.
 	setupModule = Type + "-setup"
-	// setupTimeout is the least time for that. Their scripts may load a dump.
-	setupTimeout = 30 * time.Minute
+	// minSetupTimeout is the least time allowed for an image's entry point, whose scripts may load a dump.
+	minSetupTimeout = 30 * time.Minute
 )
 
-// runEntryPoint has the image fill an empty PGDATA. The server with which the entry point ends has no port, and is shut down.
+// runEntryPoint lets the image's entry point initialise an empty PGDATA. The server that it then starts listens on no port, and is shut down.
 func (m *Module) runEntryPoint(ctx context.Context, fresh Server) error {
 	in := fresh.Process()
 	in.Spec.Command, in.Spec.Args, in.Spec.Dir = fresh.In.Spec.Command, []string{"-c", "listen_addresses="}, fresh.In.Spec.Dir
@@ -37,16 +37,16 @@ func (m *Module) runEntryPoint(ctx context.Context, fresh Server) error {
 	return err
 }
 
-// awaitEntryPoint waits until the entry point has become the server. One that it runs for its scripts is another process.
+// awaitEntryPoint waits until the entry point has exec'd the server. The temporary server for init scripts has another PID, and does not count.
 func (m *Module) awaitEntryPoint(ctx context.Context, fresh Layout, in activate.Instance) error {
-	within := max(in.Spec.ReadyWithin(), setupTimeout)
-	for began := time.Now(); time.Since(began) < within; wait.For(ctx, pollPause(began)) {
+	within := max(in.Spec.ReadyWithin(), minSetupTimeout)
+	for began := time.Now(); time.Since(began) < within; wait.For(ctx, growingPollInterval(began)) {
 		r, launched, err := m.setups.Launched(ctx, in)
-		switch pid, status := fresh.postmaster(); {
+		switch pid, status := fresh.postmasterStatus(); {
 		case err != nil || !launched:
 			return cmp.Or(err, errors.New("the image's entry point was stopped because the keeper process exited"))
 		case r.Exit != nil:
-			output, _ := m.setups.Output(ctx, in) // the error is of use without it
+			output, _ := m.setups.Output(ctx, in) // the exit error is useful even without the output
 			return &activate.ExitedError{Exit: *r.Exit, Output: output, Cause: "if the image's entry point needs root, deploy the service once without replicas"}
 		case pid == r.PID && status == "ready":
 			return nil

@@ -29,7 +29,7 @@ func TestDataInAVolume(t *testing.T) {
 	} {
 		dir := t.TempDir()
 		testkit.Check(t, os.CopyFS(dir, files))
-		if got := fmt.Sprintln(s.dataIn(dir)); !strings.Contains(got, want) {
+		if got := fmt.Sprintln(s.findDataDir(dir)); !strings.Contains(got, want) {
 			t.Errorf("no %q in %s", want, got)
 		}
 	}

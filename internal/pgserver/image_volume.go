@@ -17,18 +17,18 @@ import (
 	"github.com/isonomia-mesh/isonomia/internal/pgserver/pglocal"
 )
 
-// placeFile has the path of PGDATA in the volume for which the server stands in.
-const placeFile = "place"
+// dataPathFile stores the path of PGDATA within the volume that the replicated server replaces.
+const dataPathFile = "place"
 
 var _ activate.VolumeServer = (*Module)(nil)
 
 // CheckVolume implements activate.VolumeServer.
 func (m *Module) CheckVolume(ctx context.Context, in activate.Instance, dir string) error {
 	s, err := Open(ctx, in)
-	if err != nil || s.isUnfilled(dir) {
+	if err != nil || s.isUninitializedVolume(dir) {
 		return err
 	}
-	if dir, err = s.dataIn(dir); err != nil {
+	if dir, err = s.findDataDir(dir); err != nil {
 		return err
 	}
 	if spaces, _ := os.ReadDir(filepath.Join(dir, "pg_tblspc")); len(spaces) > 0 {
@@ -37,26 +37,25 @@ func (m *Module) CheckVolume(ctx context.Context, in activate.Instance, dir stri
 	if _, err := os.Readlink(filepath.Join(dir, walDir)); err == nil {
 		return fmt.Errorf("%s in the data directory is a symbolic link: stop the server, and replace the link with the directory that it points to", walDir)
 	}
-	version, err := statedir.ReadFile(filepath.Join(dir, versionFile), maxNote)
-	return cmp.Or(err, s.checkImageOpens(pglocal.Major(string(version))))
+	version, err := statedir.ReadFile(filepath.Join(dir, versionFile), maxSmallFileBytes)
+	return cmp.Or(err, s.checkImageMatchesDataVersion(pglocal.Major(string(version))))
 }
 
-// isUnfilled reports whether dir is the volume of an image that has never started.
-func (s Server) isUnfilled(dir string) bool {
-	return s.image != nil && firstFileBeside(dir, "") == "" && !holdsData(filepath.Join(dir, s.image.place))
+func (s Server) isUninitializedVolume(dir string) bool {
+	return s.image != nil && firstFileOutside(dir, "") == "" && !isPostgresDataDir(filepath.Join(dir, s.image.place))
 }
 
-func holdsData(dir string) bool {
+func isPostgresDataDir(dir string) bool {
 	_, err := os.Lstat(filepath.Join(dir, versionFile))
 	return !errors.Is(err, fs.ErrNotExist)
 }
 
-// dataIn returns the data directory in a payload, which for an image may be its whole volume.
-func (s Server) dataIn(dir string) (string, error) {
-	if s.image == nil || holdsData(dir) {
+// findDataDir returns the PostgreSQL data directory inside a snapshot, which for an image may be a snapshot of its whole volume.
+func (s Server) findDataDir(dir string) (string, error) {
+	if s.image == nil || isPostgresDataDir(dir) {
 		return dir, nil
 	}
-	if other := firstFileBeside(dir, s.image.place); other != "" {
+	if other := firstFileOutside(dir, s.image.place); other != "" {
 		return "", fmt.Errorf("the volume has %.200q outside the data directory %s, and replicas keep only the data directory: move the file", other, s.image.DataDir)
 	}
 	data := filepath.Join(statedir.RealPath(dir), s.image.place)
@@ -66,9 +65,9 @@ func (s Server) dataIn(dir string) (string, error) {
 	return data, nil
 }
 
-// firstFileBeside returns a regular file in dir that is neither hidden nor below place; "" if there is none.
-func firstFileBeside(dir, place string) (found string) {
-	_ = fs.WalkDir(os.DirFS(dir), ".", func(name string, e fs.DirEntry, err error) error { // what it cannot read counts as a file
+// firstFileOutside returns a regular, non-hidden file in dir that is not below place, or "" if there is none.
+func firstFileOutside(dir, place string) (found string) {
+	_ = fs.WalkDir(os.DirFS(dir), ".", func(name string, e fs.DirEntry, err error) error { // an unreadable entry counts as a file
 		skipped := name == place || name != "." && strings.HasPrefix(path.Base(name), ".")
 		switch {
 		case err != nil || e.Type().IsRegular() && !skipped:
@@ -82,13 +81,13 @@ func firstFileBeside(dir, place string) (found string) {
 	return found
 }
 
-// FillVolume implements activate.VolumeServer. Without Isonomia, the slots of replicas would keep WAL until the disk is full.
+// FillVolume implements activate.VolumeServer. It omits the replicas' slots, which without Isonomia would keep WAL until the disk is full.
 func (m *Module) FillVolume(stateDir, dir string) error {
 	l := Layout(stateDir)
 	if role, err := l.Role(); err != nil || role != engine.Primary || l.Runs() {
 		return cmp.Or(err, errors.New("the PostgreSQL data cannot be moved back into the service's volume, because the server is still running or this copy is not a primary's: start the service with replicas again first"))
 	}
-	place, err := os.ReadFile(l.Conf(placeFile))
+	place, err := os.ReadFile(l.Conf(dataPathFile))
 	if err != nil {
 		return err
 	}
@@ -97,12 +96,12 @@ func (m *Module) FillVolume(stateDir, dir string) error {
 		return err
 	}
 	ours := func(name string) bool {
-		return name != keptAlteredFile && strings.HasPrefix(strings.TrimPrefix(name, "pg_replslot/"), "isonomia_") || name == alteredFile+".tmp" || name == pidFile
+		return name != savedAlterSystemFile && strings.HasPrefix(strings.TrimPrefix(name, "pg_replslot/"), "isonomia_") || name == alterSystemFile+".tmp" || name == pidFile
 	}
 	if _, err := (statedir.Mirror{Never: func(string) bool { return false }, Leave: ours}).Copy(l.Data(), data); err != nil {
 		return err
 	}
-	if err := os.Rename(filepath.Join(data, keptAlteredFile), filepath.Join(data, alteredFile)); !errors.Is(err, fs.ErrNotExist) {
+	if err := os.Rename(filepath.Join(data, savedAlterSystemFile), filepath.Join(data, alterSystemFile)); !errors.Is(err, fs.ErrNotExist) {
 		return err
 	}
 	return nil

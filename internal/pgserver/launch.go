@@ -24,11 +24,11 @@ import (
 )
 
 const (
-	pidFile      = "postmaster.pid"
-	fastShutdown = "SIGINT"
-	// A starting server is polled after a twentieth of the time that it has taken, within these bounds.
-	minPoll, maxPoll = 2 * time.Millisecond, 500 * time.Millisecond
-	pingTimeout      = 10 * time.Second
+	pidFile            = "postmaster.pid"
+	fastShutdownSignal = "SIGINT"
+	// The poll interval for a starting server is a twentieth of the time waited so far, within these bounds.
+	minPollInterval, maxPollInterval = 2 * time.Millisecond, 500 * time.Millisecond
+	pingTimeout                      = 10 * time.Second
 )
 
 func (s Server) arguments() []string {
@@ -39,19 +39,19 @@ func (s Server) arguments() []string {
 	return args
 }
 
-// Process returns the server as an instance for a process.Module.
+// Process returns the instance description with which a process.Module runs the postgres executable.
 func (s Server) Process() activate.Instance {
 	in := s.In
 	in.Spec.Command, in.Spec.Args = []string{filepath.Join(s.Bin, "postgres")}, s.arguments()
 	in.StateDir, in.Spec.Dir, in.Spec.Health = s.Data(), "/", nil
-	in.Spec.Launch.StopSignal, in.Spec.Launch.Supervision.NotifyAccess = fastShutdown, state.NotifyNone
+	in.Spec.Launch.StopSignal, in.Spec.Launch.Supervision.NotifyAccess = fastShutdownSignal, state.NotifyNone
 	if s.image != nil {
 		in.Spec.Launch.Bare, in.Spec.StateAt = true, s.image.DataDir
 	}
 	return in
 }
 
-// Launch writes the configuration and has the keeper start the server. It returns once the port is open: see AwaitReady.
+// Launch writes the configuration and has the keeper (process supervisor) start the server. It returns once the port is open; see AwaitReady.
 func (s Server) Launch(ctx context.Context, run *process.Module, role Settings) error {
 	if err := s.prepareLaunch(role); err != nil {
 		return err
@@ -75,16 +75,16 @@ func (s Server) prepareLaunch(role Settings) error {
 	return s.ClearStale()
 }
 
-// postmaster returns the pid and the status in postmaster.pid; 0 if that process is gone, or is another one by now.
-func (l Layout) postmaster() (pid int, status string) {
-	text, _ := l.note(pidFile) // a power cut may leave it empty
-	return l.postmasterIn(text)
+// postmasterStatus returns the pid and status from postmaster.pid. The pid is 0 if that process has exited or the pid has been reused.
+func (l Layout) postmasterStatus() (pid int, status string) {
+	text, _ := l.readSmallFile(pidFile) // a power cut may leave the file empty
+	return l.parsePIDFile(text)
 }
 
-func (l Layout) postmasterIn(text string) (pid int, status string) {
+func (l Layout) parsePIDFile(text string) (pid int, status string) {
 	const statusLine = 7
 	lines := strings.Split(text, "\n")
-	if pid, _ = strconv.Atoi(strings.TrimPrefix(lines[0], "-")); pid <= 0 { // negative in single-user mode
+	if pid, _ = strconv.Atoi(strings.TrimPrefix(lines[0], "-")); pid <= 0 { // the pid is negative in single-user mode
 		return 0, ""
 	}
 	data, _ := os.Stat(l.Data())
@@ -98,7 +98,7 @@ func (l Layout) postmasterIn(text string) (pid int, status string) {
 	return pid, status
 }
 
-// runsAsOwner is for a process whose directory the agent may not see, as without root or CAP_SYS_PTRACE.
+// runsAsOwner reports whether a process runs as the owner of PGDATA. It is the fallback when the agent may not read the process's working directory.
 func runsAsOwner(pid int, data fs.FileInfo) bool {
 	var proc syscall.Stat_t
 	if data == nil || syscall.Stat(fmt.Sprintf("/proc/%d", pid), &proc) != nil {
@@ -108,20 +108,20 @@ func runsAsOwner(pid int, data fs.FileInfo) bool {
 	return ok && owner.Uid == proc.Uid
 }
 
-// Runs reports whether a server may have the data open. It guards deletions, so it says yes if the agent cannot look at present.
+// Runs reports whether a server may have the data open. It guards deletions, so it returns true if a lack of resources prevents the check.
 func (l Layout) Runs() bool {
-	text, err := l.note(pidFile)
-	pid, _ := l.postmasterIn(text)
-	return pid != 0 || isShortage(err)
+	text, err := l.readSmallFile(pidFile)
+	pid, _ := l.parsePIDFile(text)
+	return pid != 0 || isResourceShortage(err)
 }
 
-// isShortage reports whether a read has failed for lack of resources, and so says nothing about the file.
-func isShortage(err error) bool {
+// isResourceShortage reports whether a read failed for lack of memory or file descriptors, and so says nothing about the file.
+func isResourceShortage(err error) bool {
 	return errors.Is(err, syscall.EMFILE) || errors.Is(err, syscall.ENFILE) || errors.Is(err, syscall.ENOMEM)
 }
 
-// ClearStale removes the lock files and the socket of a server that was killed. After a reboot, its pid may be another process's.
-// PostgreSQL still notices surviving backends, by their shared memory.
+// ClearStale removes the lock files and socket of a killed server, because after a reboot its pid may belong to another process. PostgreSQL still
+// detects surviving backends by their shared memory.
 func (l Layout) ClearStale() error {
 	if l.Runs() {
 		return nil
@@ -135,7 +135,7 @@ func (l Layout) ClearStale() error {
 
 // Ping returns nil if the server answers, as a primary or as a standby. It commits nothing.
 func (l Layout) Ping(ctx context.Context) error {
-	if _, status := l.postmaster(); status == "starting" { // each refused session would be a line in its log
+	if _, status := l.postmasterStatus(); status == "starting" { // do not connect: each refused session adds a line to the server's log
 		return errors.New("the PostgreSQL server is starting or recovering")
 	}
 	ctx, cancel := context.WithTimeout(ctx, pingTimeout)
@@ -146,36 +146,36 @@ func (l Layout) Ping(ctx context.Context) error {
 	return nil
 }
 
-// AwaitReady polls a launched server until ready, such as Ping, returns nil. The start deadline counts from the last progress
-// of its recovery. After any error but that of ctx, the server does not run.
+// AwaitReady polls a launched server until ready (for example Ping) returns nil. The start deadline restarts whenever recovery makes progress. After
+// any error except that of ctx, the server is not running.
 func (s Server) AwaitReady(ctx context.Context, run *process.Module, ready func(context.Context) error) error {
 	began, within := time.Now(), s.In.Spec.ReadyWithin()
-	for advanced, was := began, ""; ctx.Err() == nil; wait.For(ctx, pollPause(began)) {
+	for advanced, was := began, ""; ctx.Err() == nil; wait.For(ctx, growingPollInterval(began)) {
 		err := ready(ctx)
 		if err == nil {
 			return nil
 		}
-		pid, _ := s.postmaster()
+		pid, _ := s.postmasterStatus()
 		if pid == 0 {
-			if err := run.Start(ctx, s.Process()); err != nil { // the same attempt: this only tells how it ended
+			if err := run.Start(ctx, s.Process()); err != nil { // Start does not launch the same attempt again; it only reports how the process ended
 				return err
 			}
 		} else if now := recoveryProgress(pid); now != was {
 			advanced, was = time.Now(), now
 		}
 		if time.Since(advanced) > within && s.In.Holds.Left(within) == 0 && ctx.Err() == nil {
-			output, _ := run.Output(ctx, s.In) // the error is of use without it
+			output, _ := run.Output(ctx, s.In) // the error is useful even without the output
 			return errors.Join(&activate.NotReadyError{Within: within, Last: err.Error(), Output: output}, run.Stop(ctx, s.In))
 		}
 	}
 	return context.Cause(ctx)
 }
 
-func pollPause(began time.Time) time.Duration {
-	return min(max(time.Since(began)/20, minPoll), maxPoll)
+func growingPollInterval(began time.Time) time.Duration {
+	return min(max(time.Since(began)/20, minPollInterval), maxPollInterval)
 }
 
-// recoveryProgress returns a text that changes while a server recovers: the WAL segment that it replays, and its traffic with the disk.
+// recoveryProgress returns a text that changes while a server's recovery advances: the WAL segment being replayed, and its disk I/O counters.
 func recoveryProgress(postmaster int) string {
 	read := func(path ...string) string {
 		b, _ := os.ReadFile("/proc/" + filepath.Join(path...)) // the process may have ended
@@ -187,7 +187,7 @@ func recoveryProgress(postmaster int) string {
 		if title := read(pid, "cmdline"); strings.Contains(title, ": startup") || strings.Contains(title, ": checkpointer") {
 			_, traffic, _ := strings.Cut(read(pid, "io"), "read_bytes")
 			b.WriteString(title + traffic)
-			if strings.Contains(read(pid, "stat"), ") D ") { // fsync is not counted as traffic
+			if strings.Contains(read(pid, "stat"), ") D ") { // fsync does not show in the I/O counters, so use the scheduler's statistics
 				b.WriteString(read(pid, "schedstat"))
 			}
 		}
@@ -195,11 +195,11 @@ func recoveryProgress(postmaster int) string {
 	return b.String()
 }
 
-// RunPrivately runs the server without a port as a child of the agent, calls use once it answers, and shuts it down cleanly.
-// It is for work on data that no client may see.
+// RunPrivately runs the server without a TCP port as a child of the agent, calls use once it answers, and shuts it down cleanly. It is for
+// maintenance that no client may see.
 func (s Server) RunPrivately(ctx context.Context, role Settings, use func(context.Context) error) error {
 	private := Settings{"listen_addresses": "", "ssl": "off", "archive_mode": "off", "autovacuum": "off", "max_logical_replication_workers": "0", "restart_after_crash": "off", "log_checkpoints": "off",
-		"dynamic_shared_memory_type": "mmap"} // a view has no /dev/shm
+		"dynamic_shared_memory_type": "mmap"} // the server's private mount namespace has no /dev/shm
 	maps.Copy(private, role)
 	if err := s.prepareLaunch(private); err != nil {
 		return err
@@ -216,14 +216,14 @@ func (s Server) RunPrivately(ctx context.Context, role Settings, use func(contex
 		ended <- err
 	}()
 	for began := time.Now(); using.Err() == nil && s.Ping(using) != nil; {
-		wait.For(using, pollPause(began))
+		wait.For(using, growingPollInterval(began))
 	}
 	err := context.Cause(using)
 	if err == nil {
 		err = use(using)
 	}
-	// A killed server would leave its shared memory behind, so it gets some time even after a failure.
-	if pid, _ := s.postmaster(); pid == 0 || syscall.Kill(pid, syscall.SIGINT) != nil || err != nil {
+	// A killed server would leak its shared memory, so give it time to shut down even after a failure.
+	if pid, _ := s.postmasterStatus(); pid == 0 || syscall.Kill(pid, syscall.SIGINT) != nil || err != nil {
 		defer time.AfterFunc(pingTimeout, kill).Stop()
 	}
 	defer context.AfterFunc(ctx, func() { time.AfterFunc(pingTimeout, kill) })()

@@ -19,26 +19,26 @@ import (
 )
 
 const (
-	socketsName = pglocal.SocketsName
-	versionFile = pglocal.VersionFile
-	lineageFile = "isonomia_lineage"
-	maxNote     = 1 << 16 // bytes of a small file in PGDATA
+	socketsName       = pglocal.SocketsName
+	versionFile       = pglocal.VersionFile
+	lineageFile       = "isonomia_lineage"
+	maxSmallFileBytes = 1 << 16 // size limit for a small file read from PGDATA
 )
 
-// Layout is the state directory of a server, primary or standby. It belongs to the agent.
+// Layout is the path of a server's state directory, which holds PGDATA, generated configuration and the socket. The agent owns this directory.
 type Layout string
 
-// Data returns PGDATA. It stays in place while the server is stopped.
+// Data returns the path of PGDATA, which is the same whether or not the server runs.
 func (l Layout) Data() string { return filepath.Join(string(l), pglocal.DataName) }
 
 // Sockets returns the directory of the private socket.
 func (l Layout) Sockets() string { return filepath.Join(string(l), socketsName) }
 
-// Conf returns a generated file, which the server can read and not change.
+// Conf returns the path of a generated configuration file, which the server can read but not change.
 func (l Layout) Conf(name string) string { return filepath.Join(string(l), "conf", name) }
 
-// beside is where data are built that will replace the present ones.
-func (l Layout) beside() Layout { return Layout(filepath.Join(string(l), "new")) }
+// staging returns the layout in which new data is built before it replaces the current data.
+func (l Layout) staging() Layout { return Layout(filepath.Join(string(l), "new")) }
 
 // HasData reports whether PGDATA exists, whatever is in it.
 func (l Layout) HasData() (bool, error) {
@@ -49,7 +49,7 @@ func (l Layout) HasData() (bool, error) {
 	return err == nil, err
 }
 
-// openData opens a regular file in PGDATA. It follows no link out of there.
+// openData opens a regular file in PGDATA, without following symlinks that lead outside it.
 func (l Layout) openData(name string, limit int64) (*os.File, error) {
 	root, err := os.OpenRoot(l.Data())
 	if err != nil {
@@ -75,14 +75,14 @@ func (l Layout) readData(name string, limit int64) ([]byte, error) {
 	return io.ReadAll(io.LimitReader(f, limit))
 }
 
-func (l Layout) note(name string) (string, error) {
-	b, err := l.readData(name, maxNote)
+func (l Layout) readSmallFile(name string) (string, error) {
+	b, err := l.readData(name, maxSmallFileBytes)
 	return strings.TrimSpace(string(b)), err
 }
 
-// DataMajor returns the major version of the data.
+// DataMajor returns the PostgreSQL major version that wrote the data.
 func (l Layout) DataMajor() (int, error) {
-	text, err := l.note(versionFile)
+	text, err := l.readSmallFile(versionFile)
 	if err == nil && pglocal.Major(text) == 0 {
 		err = fmt.Errorf("%s in %s contains no version", versionFile, l.Data())
 	}
@@ -91,27 +91,27 @@ func (l Layout) DataMajor() (int, error) {
 
 // Lineage returns the id that all copies of the data share, until a restore or a major upgrade.
 func (l Layout) Lineage() (string, error) {
-	lineage, err := l.note(lineageFile)
-	if err == nil && !lineageForm.MatchString(lineage) {
+	lineage, err := l.readSmallFile(lineageFile)
+	if err == nil && !lineagePattern.MatchString(lineage) {
 		return "", fmt.Errorf("%s in %s is damaged: restore the PostgreSQL server from a snapshot", lineageFile, l.Data())
 	}
 	return lineage, err
 }
 
-// lineageForm keeps a lineage from being a path: the server can write it, and the agent names files after it.
-var lineageForm = regexp.MustCompile(`^[0-9A-Za-z]{1,64}$`)
+// lineagePattern ensures that a lineage id contains no path. The server can write the id, and the agent uses it in file names.
+var lineagePattern = regexp.MustCompile(`^[0-9A-Za-z]{1,64}$`)
 
-// Connect opens a session of the superuser on the maintenance database. Its commits wait for no replica.
+// Connect opens a superuser session on the maintenance database. Its commits do not wait for replicas.
 func (l Layout) Connect(ctx context.Context) (*pglocal.Conn, error) {
 	return pglocal.Connect(ctx, l.Sockets(), pglocal.Superuser)
 }
 
-// Ask runs one query in such a session.
+// Ask runs one query in a new superuser session; see Connect.
 func (l Layout) Ask(ctx context.Context, query string, args ...any) ([][]string, error) {
 	return pglocal.Ask(ctx, l.Sockets(), query, args...)
 }
 
-// NewLineage gives the data a lineage of their own.
+// NewLineage gives the data a new lineage id, so that it no longer counts as a copy of any other data.
 func (s Server) NewLineage() error { return s.WriteData(lineageFile, rand.Text()+"\n") }
 
 // WriteData durably replaces a small file in PGDATA.
@@ -124,28 +124,28 @@ func (s Server) WriteData(name, text string) error {
 	})
 }
 
-// WriteConf durably replaces a generated file. It writes nothing if the text is the same, so a server also starts on a full disk.
+// WriteConf durably replaces a generated file. It skips the write if the text is unchanged, so that a server can start on a full disk.
 func (l Layout) WriteConf(name, text string) error {
 	if was, err := os.ReadFile(l.Conf(name)); err == nil && string(was) == text {
 		return nil
 	}
-	return durable.WriteFile(l.Conf(name), []byte(text), 0o644) // the directory keeps others out
+	return durable.WriteFile(l.Conf(name), []byte(text), 0o644) // the directory's mode keeps other users out
 }
 
-// MakeDirs makes all that the server's programs need, except PGDATA.
+// MakeDirs creates the directories and files that the server's programs need, except PGDATA.
 func (s Server) MakeDirs() error {
 	err := errors.Join(os.MkdirAll(string(s.Layout), 0o755), os.MkdirAll(s.Conf(""), 0o750), s.OwnDir(s.Sockets()))
 	if err != nil || s.Owner == nil {
 		return err
 	}
 	if s.image != nil {
-		err = s.WriteConf(placeFile, s.image.place)
+		err = s.WriteConf(dataPathFile, s.image.place)
 	}
 	return errors.Join(err, os.Chown(s.Conf(""), 0, s.Owner.GID),
 		s.WriteConf(passwdFile, fmt.Sprintf("%s:x:%d:%d::/nonexistent:/bin/sh\n", pglocal.Superuser, s.Owner.UID, s.Owner.GID)))
 }
 
-// OwnDir makes a directory for the server's user alone, or gives it to that user.
+// OwnDir creates a directory that only the server's user can access, or gives an existing one to that user.
 func (s Server) OwnDir(dir string) error {
 	if err := os.MkdirAll(dir, 0o700); err != nil {
 		return err
@@ -153,15 +153,15 @@ func (s Server) OwnDir(dir string) error {
 	return statedir.Adopt(dir, s.Owner)
 }
 
-// Replace has fill build data in the empty PGDATA of a server beside s, and then swaps them in. After a failure or a crash,
-// s has either its old data or the complete new ones. s must not run.
+// Replace calls fill to build new data in an empty staging directory, and then swaps it in. After a failure or a crash, s has either its old data or
+// the complete new data. s must not be running.
 func (s Server) Replace(fill func(fresh Server) error) (err error) {
 	fresh := s
-	fresh.Layout = s.beside()
+	fresh.Layout = s.staging()
 	if err := errors.Join(statedir.Remove(string(fresh.Layout)), s.MakeDirs()); err != nil {
 		return err
 	}
-	defer func() { _ = statedir.Remove(string(fresh.Layout)) }() // or else the next Replace does
+	defer func() { _ = statedir.Remove(string(fresh.Layout)) }() // if this fails, the next Replace removes it
 	if err := errors.Join(fresh.MakeDirs(), fresh.OwnDir(fresh.Data())); err != nil {
 		return err
 	}

@@ -20,13 +20,13 @@ import (
 	"github.com/isonomia-mesh/isonomia/internal/pgserver/pglocal"
 )
 
-// scratchSettings are for a server that nobody else reaches, and whose files are synced afterwards or deleted.
+// scratchSettings are for a temporary server that no client can reach, and whose files are synced or deleted afterwards.
 var scratchSettings = Settings{"listen_addresses": "", "ssl": "off", "fsync": "off", "synchronous_commit": "local", "archive_mode": "off", "hot_standby": "off",
 	"shared_buffers": "64MB", "huge_pages": "off", "autovacuum": "off", "max_logical_replication_workers": "0", "restart_after_crash": "off",
 	"wal_recycle": "off", "log_checkpoints": "off", "lc_messages": "C", "dynamic_shared_memory_type": "mmap", "default_transaction_read_only": "off"}
 
-// disarm takes from the roles of a foreign archive their passwords and all that reaches beyond their databases.
-const disarm = `UPDATE pg_authid SET rolpassword = NULL;
+// revokePrivilegesSQL removes the passwords and all server-wide privileges from the roles in imported data.
+const revokePrivilegesSQL = `UPDATE pg_authid SET rolpassword = NULL;
 UPDATE pg_authid SET rolsuper = false, rolcreaterole = false, rolcreatedb = false, rolreplication = false, rolbypassrls = false WHERE oid <> 10;
 UPDATE pg_authid SET rolname = 'postgres', rolsuper = true, rolcanlogin = true WHERE oid = 10;
 DELETE FROM pg_auth_members WHERE roleid < 16384 AND member >= 16384;
@@ -34,7 +34,7 @@ DELETE FROM pg_db_role_setting WHERE setrole = 10;
 UPDATE pg_subscription SET subenabled = false;
 `
 
-// Load recovers a payload beside the present data, gives it a new lineage, and swaps it in.
+// Load restores a snapshot into a staging directory, gives it a new lineage id, and swaps it with the current data.
 func (m *Module) Load(ctx context.Context, in activate.Instance, p activate.Payload) error {
 	if Layout(in.StateDir).Runs() {
 		return fmt.Errorf("load the data of %q: a PostgreSQL server still runs on the data directory", in.Service)
@@ -45,7 +45,7 @@ func (m *Module) Load(ctx context.Context, in activate.Instance, p activate.Payl
 	}
 	if err = m.Made(in); err == nil {
 		err = s.Replace(func(fresh Server) error {
-			if s.isUnfilled(p.Dir) {
+			if s.isUninitializedVolume(p.Dir) {
 				return m.runEntryPoint(ctx, fresh)
 			}
 			_, err := fresh.restore(ctx, p)
@@ -53,12 +53,12 @@ func (m *Module) Load(ctx context.Context, in activate.Instance, p activate.Payl
 		})
 	}
 	if err != nil {
-		return fmt.Errorf("load the data of %q: %w", in.Service, s.explainFull(err))
+		return fmt.Errorf("load the data of %q: %w", in.Service, s.explainDiskFull(err))
 	}
 	return nil
 }
 
-// TestLoad implements activate.TestLoader. It also reads every page, and compares its checksum.
+// TestLoad implements activate.TestLoader. It also reads every page, and verifies its checksum.
 func (m *Module) TestLoad(ctx context.Context, in activate.Instance, p activate.Payload, dir string) error {
 	s, err := restoreScratch(ctx, in, p, dir)
 	if err != nil {
@@ -95,11 +95,11 @@ func restoreScratch(ctx context.Context, in activate.Instance, p activate.Payloa
 	return s.restore(ctx, p)
 }
 
-// restore makes a payload the data of s, which has none, and leaves them shut down. It returns s with the programs of their version.
+// restore recovers a snapshot into the empty PGDATA of s, and leaves the server shut down. The result has the programs of the data's version.
 func (s Server) restore(ctx context.Context, p activate.Payload) (Server, error) {
-	dir, err := s.dataIn(p.Dir)
+	dir, err := s.findDataDir(p.Dir)
 	if err == nil {
-		err = s.takeFiles(dir)
+		err = s.moveIntoDataDir(dir)
 	}
 	if err != nil {
 		return s, err
@@ -107,7 +107,7 @@ func (s Server) restore(ctx context.Context, p activate.Payload) (Server, error)
 	return s.recoverData(ctx, p.Facts == nil)
 }
 
-// recoverData is restore for files that are in place. foreign says that no server of Isonomia has written them.
+// recoverData runs recovery on the files in PGDATA. foreign means that they were not written by a server that Isonomia ran.
 func (s Server) recoverData(ctx context.Context, foreign bool) (Server, error) {
 	major, err := s.DataMajor()
 	if err != nil {
@@ -124,14 +124,14 @@ func (s Server) recoverData(ctx context.Context, foreign bool) (Server, error) {
 		return s, err
 	}
 	if foreign && s.image == nil {
-		r.statements += disarm
+		r.statements += revokePrivilegesSQL
 	} else if foreign {
-		r.statements += ensureSuperuser
-		if err := s.keepAltered(); err != nil {
+		r.statements += ensureSuperuserSQL
+		if err := s.saveAlterSystemSettings(); err != nil {
 			return s, err
 		}
 	}
-	if err := s.replay(ctx, r); err != nil {
+	if err := s.runSingleUserRecovery(ctx, r); err != nil {
 		return s, err
 	}
 	if err := s.finishRecovery(ctx); err != nil {
@@ -143,8 +143,8 @@ func (s Server) recoverData(ctx context.Context, foreign bool) (Server, error) {
 	return s, s.NewLineage()
 }
 
-// takeFiles moves a payload to PGDATA, for the server's user alone. Links could lead to this machine's files.
-func (s Server) takeFiles(dir string) error {
+// moveIntoDataDir moves a snapshot's files to PGDATA, accessible only to the server's user. It rejects symlinks, which could reach host files.
+func (s Server) moveIntoDataDir(dir string) error {
 	if err := os.RemoveAll(s.Data()); err != nil {
 		return err
 	}
@@ -172,17 +172,17 @@ func (s Server) takeFiles(dir string) error {
 	})
 }
 
-// recovery is how a payload becomes the data of a primary.
-type recovery struct {
+// recoveryPlan holds the settings and SQL statements that turn a snapshot's files into the data of a primary.
+type recoveryPlan struct {
 	settings   Settings
-	archive    bool   // it begins a new timeline. That empties unlogged tables, which a clean shutdown has kept
-	statements string // one on each line
+	archive    bool   // archive recovery starts a new timeline, and empties the unlogged tables that a clean shutdown kept
+	statements string // SQL to run after the recovery, one statement per line
 }
 
-// fellShort is in the output of a recovery that has not reached the end of its chain. PostgreSQL takes any damage for the end.
-const fellShort = "isonomia: fell short"
+// incompleteRecoveryMarker is printed if recovery stopped before the end of the snapshot's WAL, since PostgreSQL treats damaged WAL as its end.
+const incompleteRecoveryMarker = "isonomia: fell short"
 
-func (s Server) planRecovery() (r recovery, err error) {
+func (s Server) planRecovery() (r recoveryPlan, err error) {
 	r.settings = maps.Clone(scratchSettings)
 	maps.Copy(r.settings, Settings{"restore_command": "false", "recovery_target_action": "promote", "exit_on_error": "on", "search_path": "pg_catalog"})
 	for _, name := range pglocal.Timeouts(s.Major) {
@@ -193,7 +193,7 @@ func (s Server) planRecovery() (r recovery, err error) {
 			r.archive = true
 		}
 	}
-	name, err := s.note(endFile)
+	name, err := s.readSmallFile(endFile)
 	if errors.Is(err, fs.ErrNotExist) {
 		return r, nil
 	}
@@ -202,9 +202,9 @@ func (s Server) planRecovery() (r recovery, err error) {
 		return r, errors.Join(fmt.Errorf("the PostgreSQL snapshot is damaged: its file backup_label is missing, or its file %s does not contain the name of the last WAL segment", endFile), err)
 	}
 	r.settings["recovery_target_timeline"] = fmt.Sprint(end.timeline)
-	text, err := s.note(engine.TargetFile)
+	text, err := s.readSmallFile(engine.TargetFile)
 	if errors.Is(err, fs.ErrNotExist) {
-		r.statements = fmt.Sprintf("SELECT '%s' WHERE pg_last_wal_replay_lsn() - '0/0' < %d;\n", fellShort, s.chainEnd(end))
+		r.statements = fmt.Sprintf("SELECT '%s' WHERE pg_last_wal_replay_lsn() - '0/0' < %d;\n", incompleteRecoveryMarker, s.chainEnd(end))
 		return r, nil
 	}
 	at, badTime := time.Parse(time.RFC3339Nano, text)
@@ -212,9 +212,9 @@ func (s Server) planRecovery() (r recovery, err error) {
 	return r, cmp.Or(err, badTime)
 }
 
-// replay recovers the data in single-user mode, which has no socket and ends with a clean shutdown.
-func (s Server) replay(ctx context.Context, r recovery) error {
-	err := s.removeData(pidFile, alteredFile, alteredFile+".tmp", standbySignal, promotingFile, "recovery.signal", "tablespace_map", "backup_manifest", "pg_replslot/*", endFile, tailFile, engine.TargetFile)
+// runSingleUserRecovery recovers the data in single-user mode, which opens no socket and ends with a clean shutdown.
+func (s Server) runSingleUserRecovery(ctx context.Context, r recoveryPlan) error {
+	err := s.removeData(pidFile, alterSystemFile, alterSystemFile+".tmp", standbySignal, promotingFile, "recovery.signal", "tablespace_map", "backup_manifest", "pg_replslot/*", endFile, tailFile, engine.TargetFile)
 	if r.archive && err == nil {
 		err = s.WriteData("recovery.signal", "")
 	}
@@ -227,13 +227,13 @@ func (s Server) replay(ctx context.Context, r recovery) error {
 	c := s.Command("postgres", append(append([]string{"--single"}, s.arguments()...), "postgres")...)
 	c.Isolated, c.Stdin = true, strings.NewReader(r.statements)
 	said, err := runner.Output(ctx, c)
-	if err == nil && strings.Contains(said, fellShort) {
+	if err == nil && strings.Contains(said, incompleteRecoveryMarker) {
 		err = errors.New("PostgreSQL's recovery stopped before the end of the snapshot: the snapshot's WAL is damaged or incomplete")
 	}
 	return err
 }
 
-// finishRecovery removes the WAL of earlier timelines, and gives checksums to data from elsewhere.
+// finishRecovery removes the WAL of earlier timelines, and enables page checksums for imported data that lacks them.
 func (s Server) finishRecovery(ctx context.Context) error {
 	control, err := s.controlFields(ctx)
 	if err != nil {
@@ -259,7 +259,7 @@ func (s Server) finishRecovery(ctx context.Context) error {
 	return runner.Run(ctx, s.Command("pg_checksums", "--enable", "--no-sync", "--pgdata="+s.Data()))
 }
 
-// removeData removes what matches the patterns in PGDATA. It follows no link out of there.
+// removeData removes the files in PGDATA that match the patterns, without following symlinks that lead outside it.
 func (l Layout) removeData(patterns ...string) error {
 	root, err := os.OpenRoot(l.Data())
 	if err != nil {

@@ -1,4 +1,5 @@
-// Package pgserver is the module postgresql: a PostgreSQL server from the node's own programs or an image's, with its standbys and its archive.
+// Package pgserver implements the service type postgresql. It runs a PostgreSQL server from the node's installed programs or from a container image,
+// and manages its standbys and WAL archive.
 package pgserver
 
 import (
@@ -20,17 +21,17 @@ import (
 	"github.com/isonomia-mesh/isonomia/internal/durable"
 )
 
-// Type is the module's name in models.
+// Type is the name of this service type in models.
 const Type = "postgresql"
 
-// Module runs primaries.
+// Module starts, stops and checks the PostgreSQL servers on a node.
 type Module struct {
 	*registry.Registry
 	run *process.Module
 	log *slog.Logger
 
 	standbys, copies, setups *process.Module
-	surveys                  sync.Map // the last survey, by state directory
+	collationCache           sync.Map // cachedCollationUse, by state directory
 }
 
 var _ interface {
@@ -43,7 +44,7 @@ var _ interface {
 	activate.ShellProvider
 } = (*Module)(nil)
 
-// New makes the module. Its marks are in dir; servers run under k.
+// New returns the module. It records the servers' data in a registry in dir, and runs the servers under the keeper (process supervisor) k.
 func New(dir string, k *keeper.Client, log *slog.Logger) *Module {
 	return &Module{Registry: registry.Open(dir), run: process.NewFor(Type, k, log), log: log,
 		standbys: process.NewFor(standbyModule, k, log), copies: process.NewFor(copyModule, k, log), setups: process.NewFor(setupModule, k, log)}
@@ -62,7 +63,7 @@ func (m *Module) Output(ctx context.Context, in activate.Instance) ([]string, er
 
 // Shell returns the command for psql as the superuser. Its commits wait for the replicas, like any client's.
 func (m *Module) Shell(in activate.Instance) (runner.Command, error) {
-	if in.Spec.Launch.Image { // its users expect what they had without replicas
+	if in.Spec.Launch.Image { // users of an image expect the same shell as without replicas
 		owner, err := statedir.OwnerOf(in.Spec)
 		return runner.Command{Program: "sh", User: owner.User()}, err
 	}
@@ -75,7 +76,7 @@ func (m *Module) Shell(in activate.Instance) (runner.Command, error) {
 	return c, nil
 }
 
-// Garbage also returns the data of primaries that were never stopped, as after a power cut. The caller calls Stop before Delete.
+// Garbage returns unused data, including that of primaries that were never stopped, as after a power cut. Call Stop before Delete.
 func (m *Module) Garbage(ctx context.Context) ([]activate.Instance, error) {
 	all, err := m.Registry.Garbage(ctx)
 	if err != nil {
@@ -85,7 +86,7 @@ func (m *Module) Garbage(ctx context.Context) ([]activate.Instance, error) {
 	return append(all, slices.DeleteFunc(started, func(in activate.Instance) bool { return Layout(in.StateDir).Runs() })...), err
 }
 
-// Delete removes the whole state directory, if it is garbage.
+// Delete removes a server's whole state directory, if its data is no longer in use.
 func (m *Module) Delete(_ context.Context, in activate.Instance) error {
 	l := Layout(in.StateDir)
 	if l.Runs() {
@@ -104,9 +105,9 @@ func (m *Module) Delete(_ context.Context, in activate.Instance) error {
 	return m.Deleted(in)
 }
 
-// Remove deletes the state directory. After a crash the data are whole or absent.
+// Remove deletes the state directory. After a crash, the data is either complete or gone.
 func (l Layout) Remove() error {
-	gone := string(l.beside())
+	gone := string(l.staging())
 	if err := statedir.Remove(gone); err != nil {
 		return err
 	}

@@ -59,7 +59,7 @@ func TestServerLife_Long(t *testing.T) {
 	r.refused(r.Delete(ctx, r.in), "a PostgreSQL server runs")
 
 	r.want("postgres", "CREATE TABLE public.t AS SELECT 7", "")
-	pid, _ := r.layout().postmaster()
+	pid, _ := r.layout().postmasterStatus()
 	if pid == 0 {
 		t.Fatal("no postmaster")
 	}
@@ -141,13 +141,13 @@ func TestUpgrade_Long(t *testing.T) {
 	s.Programs, err = FindPrograms(ctx, testkit.Programs(), 0)
 	r.must(err)
 
-	r.refused(s.convert(ctx, old.Major), `prepared transaction "open"`)
+	r.refused(s.upgradeByDump(ctx, old.Major), `prepared transaction "open"`)
 	r.must(old.RunPrivately(ctx, nil, func(ctx context.Context) error {
 		_, err := old.Ask(ctx, "COMMIT PREPARED 'open'")
 		return err
 	}))
 	steps := ""
-	r.must(s.convert(engine.WithSteps(ctx, func(step string) { steps += step }), old.Major))
+	r.must(s.upgradeByDump(engine.WithSteps(ctx, func(step string) { steps += step }), old.Major))
 	if now, err := s.Lineage(); err != nil || now == lineage || !strings.Contains(steps, "4 of 4") {
 		t.Errorf("lineage %q after %q: %v", now, steps, err)
 	}

@@ -15,7 +15,7 @@ import (
 	"github.com/isonomia-mesh/isonomia/activate/runner"
 )
 
-// Prepare checks the programs, the settings and the port.
+// Prepare checks a server's programs, settings and port before it is started.
 func (m *Module) Prepare(ctx context.Context, in activate.Instance) error {
 	if len(in.Spec.Ports) != 1 {
 		return fmt.Errorf("postgresql %q: the service needs exactly one port, but has %d", in.Service, len(in.Spec.Ports))
@@ -30,10 +30,10 @@ func (m *Module) Prepare(ctx context.Context, in activate.Instance) error {
 	return m.run.Prepare(ctx, s.Process())
 }
 
-// complaint matches a message of the server, without the place in the generated file.
-var complaint = regexp.MustCompile(`(?m)(?:LOG|FATAL|DETAIL|HINT): +(.*?)(?: in file ".*)?$`)
+// serverMessagePattern extracts a message from PostgreSQL's log output, without the location in the generated file.
+var serverMessagePattern = regexp.MustCompile(`(?m)(?:LOG|FATAL|DETAIL|HINT): +(.*?)(?: in file ".*)?$`)
 
-// checkSettings has PostgreSQL read the configuration, in a temporary directory.
+// checkSettings validates the configuration by having PostgreSQL read it in a temporary directory.
 func (s Server) checkSettings(ctx context.Context) error {
 	dir, err := os.MkdirTemp("", "isonomia-postgresql-")
 	if err != nil {
@@ -45,12 +45,12 @@ func (s Server) checkSettings(ctx context.Context) error {
 	if err := errors.Join(s.WriteConfig(nil), s.OwnDir(s.Data())); err != nil {
 		return err
 	}
-	c := s.Command("postgres", append([]string{"-C", s.probeSetting(data)}, s.arguments()...)...)
+	c := s.Command("postgres", append([]string{"-C", s.settingToQuery(data)}, s.arguments()...)...)
 	c.Timeout = runner.DefaultTimeout
 	err = runner.Run(ctx, c)
 	var said []string
 	if failed := new(runner.Error); errors.As(err, &failed) {
-		for _, m := range complaint.FindAllStringSubmatch(strings.ReplaceAll(failed.Stderr, " | ", "\n"), -1) {
+		for _, m := range serverMessagePattern.FindAllStringSubmatch(strings.ReplaceAll(failed.Stderr, " | ", "\n"), -1) {
 			if !strings.Contains(m[1], dir) {
 				said = append(said, m[1])
 			}
@@ -62,22 +62,21 @@ func (s Server) checkSettings(ctx context.Context) error {
 	return err
 }
 
-// probeSetting returns the setting to ask for. To compute its shared memory, PostgreSQL 15 or newer also loads libraries and
-// compares limits. That takes a control file, which s gets from the present data, if there are any.
-func (s Server) probeSetting(data Layout) string {
+// settingToQuery returns the setting to request with postgres -C. Asking PostgreSQL 15 or newer for shared_memory_size also makes it load libraries
+// and compare limits. That needs a control file, which is copied from the current data if there is any.
+func (s Server) settingToQuery(data Layout) string {
 	const control = "global/pg_control"
 	if major, _ := data.DataMajor(); major != s.Major || major < 15 {
 		return "port"
 	}
-	text, err := data.readData(control, maxNote)
+	text, err := data.readData(control, maxSmallFileBytes)
 	if err != nil || errors.Join(s.OwnDir(filepath.Join(s.Data(), "global")), s.WriteData(control, string(text)), s.WriteData(versionFile, fmt.Sprintln(s.Major))) != nil {
 		return "port"
 	}
 	return "shared_memory_size"
 }
 
-// explainFull says what to do if a program has failed for lack of space.
-func (l Layout) explainFull(err error) error {
+func (l Layout) explainDiskFull(err error) error {
 	if err != nil && strings.Contains(strings.ToLower(err.Error()), syscall.ENOSPC.Error()) {
 		return fmt.Errorf("the disk of %s is full: make room on that disk (%w)", l, syscall.ENOSPC)
 	}

@@ -14,17 +14,17 @@ import (
 	"github.com/isonomia-mesh/isonomia/model/types"
 )
 
-// Programs are an installation of PostgreSQL's server.
+// Programs describes one installation of the PostgreSQL server.
 type Programs struct {
-	Bin     string // their directory
+	Bin     string // directory of the executables
 	Major   int
-	Release string // as "15.8"
+	Release string // for example "15.8"
 }
 
 // Version returns product and release, as snapshots record them.
 func (p Programs) Version() string { return types.ProductPostgreSQL + " " + p.Release }
 
-// serverDirs returns the directories with a server: named, unless that is "", and then the machine's, the newest first.
+// serverDirs returns the directories that contain a postgres executable: named first, if given, then the machine's installations, newest first.
 func serverDirs(named string) (dirs []string) {
 	for _, dir := range slices.Concat([]string{named}, pglocal.Installed(), filepath.SplitList(runner.Path)) {
 		program, err := filepath.EvalSymlinks(filepath.Join(dir, "postgres"))
@@ -43,14 +43,14 @@ func Available() error {
 	return nil
 }
 
-// FindPrograms returns the programs of a major version, or the first ones if major is 0. It looks in the directory named first.
+// FindPrograms returns the installation of a major version, or the first one found if major is 0. It searches the directory named first.
 func FindPrograms(ctx context.Context, named string, major int) (Programs, error) {
 	if _, err := os.Stat(filepath.Join(named, "postgres")); named != "" && major == 0 && err != nil {
 		return Programs{}, fmt.Errorf("setting %s: %w", types.PostgreSQLPrograms, err)
 	}
 	others := ""
 	for _, dir := range serverDirs(named) {
-		switch p, err := programsIn(ctx, dir); {
+		switch p, err := inspectInstallation(ctx, dir); {
 		case major == 0 || p.Major == major:
 			return p, err
 		case err != nil:
@@ -66,22 +66,22 @@ func FindPrograms(ctx context.Context, named string, major int) (Programs, error
 	return Programs{}, fmt.Errorf("this node lacks the server programs of %s: install them, or specify their directory in the setting %s%s", wanted, types.PostgreSQLPrograms, others)
 }
 
-// askedPrograms has an asked for each directory, so that a switchover need not wait for the answer.
-var askedPrograms sync.Map
+// programsCache maps each directory to its cachedPrograms, so that a switchover need not wait for postgres --version.
+var programsCache sync.Map
 
-type asked struct {
+type cachedPrograms struct {
 	Programs
 	file os.FileInfo
 }
 
-func programsIn(ctx context.Context, dir string) (Programs, error) {
+func inspectInstallation(ctx context.Context, dir string) (Programs, error) {
 	program := filepath.Join(dir, "postgres")
 	file, err := os.Stat(program)
 	if err != nil {
 		return Programs{}, err
 	}
-	known, _ := askedPrograms.Load(dir)
-	if a, ok := known.(asked); ok && os.SameFile(a.file, file) && a.file.ModTime().Equal(file.ModTime()) {
+	known, _ := programsCache.Load(dir)
+	if a, ok := known.(cachedPrograms); ok && os.SameFile(a.file, file) && a.file.ModTime().Equal(file.ModTime()) {
 		return a.Programs, nil
 	}
 	said, err := runner.Output(ctx, runner.Command{Program: program, Dirs: []string{dir}, Args: []string{"--version"}, User: runner.Nobody(), View: &runner.View{}})
@@ -90,12 +90,11 @@ func programsIn(ctx context.Context, dir string) (Programs, error) {
 	}
 	p, err := parseRelease(dir, said)
 	if err == nil {
-		askedPrograms.Store(dir, asked{p, file})
+		programsCache.Store(dir, cachedPrograms{p, file})
 	}
 	return p, err
 }
 
-// parseRelease reads what the postgres in dir prints for --version.
 func parseRelease(dir, said string) (Programs, error) {
 	p := Programs{Bin: dir, Major: pglocal.Major(said), Release: types.FindVersion(said)}
 	if p.Major < types.OldestPostgreSQL {

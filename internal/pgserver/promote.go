@@ -14,14 +14,14 @@ import (
 )
 
 const (
-	// replayAgain is how much WAL a promotion replays a second time, rather than promote the standby in place first.
-	replayAgain = 32 << 20
-	// promotionPatience is how long a promotion in place may replay nothing.
-	promotionPatience = 10 * time.Second
+	// maxWALToReplayTwice is the most WAL, in bytes, that a promotion replays again. With more, the standby is first promoted while it runs.
+	maxWALToReplayTwice = 32 << 20
+	// promotionStallTimeout is how long the promotion of a running standby may make no progress.
+	promotionStallTimeout = 10 * time.Second
 )
 
-// promotion ends the recovery at the end of the WAL in PGDATA, on a new timeline. No session gets in before that.
-var promotion = Settings{"restore_command": "exit 1", "recovery_target_timeline": "latest", "recovery_min_apply_delay": "0", "hot_standby": "off"}
+// promotionSettings make recovery end with the WAL in PGDATA and start a new timeline. No session is admitted before that.
+var promotionSettings = Settings{"restore_command": "exit 1", "recovery_target_timeline": "latest", "recovery_min_apply_delay": "0", "hot_standby": "off"}
 
 // CheckPromotion implements engine.Follower.
 func (s Server) CheckPromotion(ctx context.Context) error {
@@ -32,13 +32,14 @@ func (s Server) CheckPromotion(ctx context.Context) error {
 	return err
 }
 
-// beginPromotion ends the standby, if the data are a replica's. PostgreSQL removes its signal file before the new timeline is durable, so a crash
-// could let it go on with the old one. A file of our own has the recovery repeated until the primary has answered.
+// beginPromotion stops the standby, if the data is a replica's, and prepares its start as the primary. PostgreSQL removes its signal file before the
+// new timeline is durable, so after a crash it could continue the old one. promotingFile therefore repeats the recovery until the primary has
+// answered.
 func (m *Module) beginPromotion(ctx context.Context, s Server) error {
 	if role, err := s.Role(); err != nil || role != engine.Replica && role != engine.Promoting {
 		return err
 	}
-	if err := s.checkDemotion(); err != nil {
+	if err := s.checkNotDemotedSince(); err != nil {
 		return err
 	}
 	if err := s.WriteData(promotingFile, ""); err != nil {
@@ -62,18 +63,18 @@ func (m *Module) beginPromotion(ctx context.Context, s Server) error {
 	} else if s, err = s.WithMajor(ctx, major); err != nil {
 		return err
 	}
-	return s.RunPrivately(ctx, promotion, func(context.Context) error { return s.removeDurably(promotingFile) }) // ahead of a major upgrade
+	return s.RunPrivately(ctx, promotionSettings, func(context.Context) error { return s.removeDurably(promotingFile) }) // finish the promotion with the old version, before a major upgrade
 }
 
-// checkDemotion fails unless the start was decided after the data last became a replica's.
-func (s Server) checkDemotion() error {
+// checkNotDemotedSince fails if the data became a replica's after this start as the primary was decided.
+func (s Server) checkNotDemotedSince() error {
 	var demoted state.CommitRule
 	text, err := os.ReadFile(s.Conf(demotedFile))
 	if err == nil {
-		_, err = fmt.Sscanf(string(text), ruleHeader, &demoted.Epoch, &demoted.Index)
+		_, err = fmt.Sscanf(string(text), commitRuleHeaderFormat, &demoted.Epoch, &demoted.Index)
 	}
 	switch {
-	case errors.Is(err, fs.ErrNotExist): // a snapshot has brought the data
+	case errors.Is(err, fs.ErrNotExist): // the data came from a snapshot, and was never demoted
 	case err != nil:
 		return fmt.Errorf("read %s: %w; remove that file if isonomia status shows this node as the primary", s.Conf(demotedFile), err)
 	case s.In.Commits.OlderThan(demoted):
@@ -82,7 +83,7 @@ func (s Server) checkDemotion() error {
 	return nil
 }
 
-// signalRecovery replaces the standby's signal file. With neither file, the server would go on writing the old timeline.
+// signalRecovery replaces standby.signal with recovery.signal. With neither file, the server would keep writing to the old timeline.
 func (s Server) signalRecovery() error {
 	if err := s.WriteData("recovery.signal", ""); err != nil {
 		return err
@@ -90,16 +91,16 @@ func (s Server) signalRecovery() error {
 	return s.removeDurably(standbySignal)
 }
 
-// finishPromotion starts the primary on data that are Promoting.
+// finishPromotion starts the primary on data whose role is Promoting, and then ends that role.
 func (m *Module) finishPromotion(ctx context.Context, s Server) error {
-	if err := s.Launch(ctx, m.run, promotion); err != nil {
+	if err := s.Launch(ctx, m.run, promotionSettings); err != nil {
 		return err
 	}
 	err := s.AwaitReady(ctx, m.run, func(ctx context.Context) error {
-		if _, status := s.postmaster(); status != "ready" {
+		if _, status := s.postmasterStatus(); status != "ready" {
 			return errors.New("the PostgreSQL server is replaying its WAL")
 		}
-		return s.Reload(ctx) // one that an earlier agent has launched may have an older rule
+		return s.Reload(ctx) // a server launched by an earlier agent may have an older commit rule
 	})
 	if err != nil {
 		return err
@@ -107,24 +108,24 @@ func (m *Module) finishPromotion(ctx context.Context, s Server) error {
 	return s.removeDurably(promotingFile)
 }
 
-// promoteInPlace saves the time for replaying all WAL since the last checkpoint: a standby cannot write one, but a promoted
-// server does when it shuts down. A failure costs only that time.
+// promoteInPlace promotes the running standby, to avoid replaying all WAL since the last checkpoint at the next start. A standby cannot write a
+// checkpoint, but a promoted server does when it shuts down. A failure only loses that time.
 func (l Layout) promoteInPlace(ctx context.Context) {
 	replay, err := l.Replay(ctx)
-	if err != nil || replay.Position < replay.Redo+replayAgain {
+	if err != nil || replay.Position < replay.Redo+maxWALToReplayTwice {
 		return
 	}
 	ctx, giveUp := context.WithCancel(ctx)
 	defer giveUp()
-	standstill := time.AfterFunc(promotionPatience, giveUp)
+	standstill := time.AfterFunc(promotionStallTimeout, giveUp)
 	defer standstill.Stop()
 	rows, err := l.Ask(ctx, "SELECT pg_promote(false), pg_last_wal_replay_lsn()")
-	for began := time.Now(); err == nil && rows[0][0] == "true"; wait.For(ctx, pollPause(began)) {
+	for began := time.Now(); err == nil && rows[0][0] == "true"; wait.For(ctx, growingPollInterval(began)) {
 		if position := parsePosition(rows[0][1]); position > replay.Position {
 			replay.Position = position
-			standstill.Reset(promotionPatience)
+			standstill.Reset(promotionStallTimeout)
 		}
-		_ = l.endQueries(ctx) // the next question tells whether the standby answers
+		_ = l.terminateClientSessions(ctx) // the next query shows whether the standby still answers
 		rows, err = l.Ask(ctx, "SELECT pg_is_in_recovery(), pg_last_wal_replay_lsn()")
 	}
 }

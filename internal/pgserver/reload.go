@@ -16,13 +16,13 @@ import (
 )
 
 const (
-	// reloadMark is a setting with a new value in each reload. A session that sees it has the rest of that file, too.
-	reloadMark = "isonomia.reload"
-	// reloadPatience is how long a server may refuse sessions after a reload. The new settings may be why, and shut out all clients.
-	reloadPatience = 3 * time.Second
+	// reloadMarkerSetting gets a new value in each reload. A session that sees that value has the rest of the new configuration too.
+	reloadMarkerSetting = "isonomia.reload"
+	// reloadRefusalTimeout is how long a server may refuse sessions after a reload. The new settings may be the cause, and lock out all clients.
+	reloadRefusalTimeout = 3 * time.Second
 )
 
-// Reload implements activate.Reloader. Settings that PostgreSQL refuses to read do not reach the server.
+// Reload implements activate.Reloader. It validates the settings first, so invalid ones never reach the running server.
 func (m *Module) Reload(ctx context.Context, in activate.Instance) error {
 	s, err := Open(ctx, in)
 	if err == nil {
@@ -38,30 +38,30 @@ func (s Server) reloadSettings(ctx context.Context) error {
 	if err := s.checkSettings(ctx); err != nil {
 		return err
 	}
-	role := Settings{reloadMark: rand.Text()}
-	if s.beganAsPromotion() {
-		maps.Copy(role, promotion) // only a restart could take them back
+	role := Settings{reloadMarkerSetting: rand.Text()}
+	if s.wasStartedByPromotion() {
+		maps.Copy(role, promotionSettings) // keep these settings, because only a restart can change them
 	}
 	if err := s.WriteConfig(role); err != nil {
-		return s.explainFull(err)
+		return s.explainDiskFull(err)
 	}
-	if err := s.Reread(); err != nil { // it needs no session, which the last settings may have made impossible
+	if err := s.Reread(); err != nil { // a signal needs no session, which the previous settings may have made impossible
 		return err
 	}
-	return s.awaitReload(ctx, role[reloadMark])
+	return s.awaitReload(ctx, role[reloadMarkerSetting])
 }
 
-func (l Layout) beganAsPromotion() bool {
-	text, _ := os.ReadFile(l.Conf(configFile)) // a missing one is written anew
-	return strings.Contains(string(text), "\n"+Settings{"hot_standby": promotion["hot_standby"]}.String())
+func (l Layout) wasStartedByPromotion() bool {
+	text, _ := os.ReadFile(l.Conf(configFile)) // a missing file is written again anyway
+	return strings.Contains(string(text), "\n"+Settings{"hot_standby": promotionSettings["hot_standby"]}.String())
 }
 
-// awaitReload waits until new sessions have the configuration with a mark.
+// awaitReload waits until new sessions see the given value of reloadMarkerSetting.
 func (s Server) awaitReload(ctx context.Context, mark string) error {
 	ctx, cancel := context.WithTimeout(ctx, s.In.Spec.ReadyWithin())
 	defer cancel()
-	for began, admitted := time.Now(), time.Now(); ; wait.For(ctx, pollPause(began)) {
-		rows, err := s.Ask(ctx, "SELECT current_setting($1, true) IS NOT DISTINCT FROM $2", reloadMark, mark)
+	for began, admitted := time.Now(), time.Now(); ; wait.For(ctx, growingPollInterval(began)) {
+		rows, err := s.Ask(ctx, "SELECT current_setting($1, true) IS NOT DISTINCT FROM $2", reloadMarkerSetting, mark)
 		switch {
 		case err == nil && rows[0][0] == "true":
 			return nil
@@ -70,7 +70,7 @@ func (s Server) awaitReload(ctx context.Context, mark string) error {
 		case pglocal.IsBusy(err):
 			admitted = time.Now()
 		}
-		if ctx.Err() != nil || time.Since(admitted) > reloadPatience {
+		if ctx.Err() != nil || time.Since(admitted) > reloadRefusalTimeout {
 			return fmt.Errorf("the PostgreSQL server does not answer with its new settings: %w", err)
 		}
 	}

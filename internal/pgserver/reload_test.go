@@ -70,7 +70,7 @@ func TestReload_Long(t *testing.T) {
 		}) {
 			t.Fatalf("the standby does not get %s", want)
 		}
-		pid, _ = s.postmaster()
+		pid, _ = s.postmasterStatus()
 		return pid
 	}
 	first := follow(Settings{"work_mem": "1MB"}, "", "1MB")

@@ -9,29 +9,29 @@ import (
 	"github.com/isonomia-mesh/isonomia/internal/engine"
 )
 
-// A standby is broken after so long without progress, although its primary runs. One that takes no queries shows only its segment.
+// A standby counts as broken after this long without progress while its primary runs. If it accepts no queries, only its WAL segment is known.
 const (
-	segmentTimeout  = 20 * time.Second // after that, it is taken to wait for WAL
-	starvedTimeout  = time.Minute
-	recoveryTimeout = 15 * time.Minute
+	sameSegmentTimeout   = 20 * time.Second // a standby on the same segment for this long is assumed to be waiting for WAL
+	walWaitTimeout       = time.Minute
+	recoveryStallTimeout = 15 * time.Minute
 )
 
-// local describes the data on a replica's node.
-type local struct {
+// replicaData describes the copy of the data on a replica's node, as input for choosing a remedy.
+type replicaData struct {
 	role       engine.Role
 	lineage    string
-	timeline   uint32 // of their newest WAL
+	timeline   uint32 // timeline of the newest WAL
 	checkpoint Checkpoint
-	end        engine.Position // of their WAL, if they have left the primary's timeline; 0 = unknown
+	end        engine.Position // end of the WAL, if the data has diverged from the primary's timeline; 0 if unknown
 	replay     engine.Replay   // zero unless a standby answers
-	broken     bool            // the standby keeps dying, or has long made no progress
-	rewound    bool            // since they last streamed
+	broken     bool            // the standby keeps crashing, or has made no progress for a long time
+	rewound    bool            // the data was rewound since it last streamed
 	suspect    bool            // see engine.Symptoms
 }
 
-// Diagnose implements engine.Mender. What cannot be read stays zero, and so leads to a clone or a rewind.
+// Diagnose implements engine.Mender. Values that cannot be read stay zero, which leads to a clone or a rewind.
 func (s Standby) Diagnose(ctx context.Context, o engine.Offer, seen engine.Symptoms, p *engine.Progress) engine.Diagnosis {
-	d := local{role: seen.Role, replay: seen.Replay, broken: seen.Dying, rewound: seen.Rewound, suspect: seen.Suspect}
+	d := replicaData{role: seen.Role, replay: seen.Replay, broken: seen.Dying, rewound: seen.Rewound, suspect: seen.Suspect}
 	var lineageErr, timelineErr, checkpointErr error
 	if d.role != engine.NoData {
 		d.lineage, lineageErr = s.Lineage()
@@ -50,16 +50,16 @@ func (s Standby) Diagnose(ctx context.Context, o engine.Offer, seen engine.Sympt
 		Unreadable: cmp.Or(lineageErr, timelineErr, checkpointErr)}
 }
 
-// withProgress updates p, and adds to d what follows from a standstill. segment is from Recovering.
-func (d local) withProgress(p *engine.Progress, segment engine.Position, now time.Time) local {
+// withProgress updates p, and marks d as waiting for WAL or broken if replay has stalled. segment is the result of Recovering.
+func (d replicaData) withProgress(p *engine.Progress, segment engine.Position, now time.Time) replicaData {
 	if position := cmp.Or(d.replay.Position, segment, d.checkpoint.Position); position != p.Position || p.Since.IsZero() {
 		*p = engine.Progress{Position: position, Since: now}
 	}
-	still, timeout := now.Sub(p.Since), recoveryTimeout
+	still, timeout := now.Sub(p.Since), recoveryStallTimeout
 	if d.replay.Starved {
-		timeout = starvedTimeout
+		timeout = walWaitTimeout
 	}
-	if d.replay.Position == 0 && segment != 0 && still > segmentTimeout {
+	if d.replay.Position == 0 && segment != 0 && still > sameSegmentTimeout {
 		d.replay = engine.Replay{Starved: true, Position: segment}
 	}
 	if !d.replay.Streaming && still > timeout {
@@ -68,8 +68,8 @@ func (d local) withProgress(p *engine.Progress, segment engine.Position, now tim
 	return d
 }
 
-// remedyFor decides what the data need, and says why.
-func remedyFor(d local, o engine.Offer) (engine.Remedy, string) {
+// remedyFor decides whether a replica's data can follow the primary, or must be demoted, rewound or cloned. It also returns the reason.
+func remedyFor(d replicaData, o engine.Offer) (engine.Remedy, string) {
 	fork, forked := o.Forks[d.timeline]
 	switch {
 	case d.role == engine.NoData:
@@ -78,9 +78,9 @@ func remedyFor(d local, o engine.Offer) (engine.Remedy, string) {
 		return engine.Clone, "the primary's data had been replaced"
 	case d.role == engine.Promoting, !forked && (d.role == engine.Primary || d.timeline != o.Timeline):
 		return engine.Clone, "the replica's timeline was not in the primary's history"
-	case d.role == engine.Primary && d.suspect: // a rewind would keep the damage, and the replica would seem sound
+	case d.role == engine.Primary && d.suspect: // a rewind would keep the damage, and make the replica look healthy
 		return engine.Clone, "the replica had earlier failed as the primary"
-	case d.role == engine.Primary && d.end < fork: // pg_rewind would take them for an ancestor, although their pages may be newer
+	case d.role == engine.Primary && d.end < fork: // pg_rewind would treat this data as an ancestor of the primary's, although its pages may be newer
 		return engine.Clone, "the replica had lost the end of its WAL"
 	case d.role == engine.Primary && d.checkpoint.Shutdown && d.checkpoint.Position < fork:
 		return engine.Demote, "the former primary shut down cleanly and the new primary has all its WAL, so it can become a replica without copying data"
@@ -88,9 +88,9 @@ func remedyFor(d local, o engine.Offer) (engine.Remedy, string) {
 		return engine.Clone, "the primary no longer had the WAL that the replica needed"
 	case d.role == engine.Primary:
 		return engine.Rewind, "the replica had been the primary"
-	case forked && d.end > fork: // it is saved first, and may not have replayed that far
+	case forked && d.end > fork: // this data is saved first; the standby may not have replayed up to the fork yet
 		return engine.Clone, "the replica had WAL that the primary had lost"
-	case forked && d.replay.Position > fork && (d.rewound || d.checkpoint.Timeline != d.timeline): // pg_rewind goes by the checkpoint
+	case forked && d.replay.Position > fork && (d.rewound || d.checkpoint.Timeline != d.timeline): // pg_rewind looks only at the last checkpoint, so it cannot fix this
 		return engine.Clone, "the replica was ahead of the new primary"
 	case forked && d.replay.Position > fork:
 		return engine.Rewind, "the replica was ahead of the new primary"

@@ -13,27 +13,27 @@ const (
 	walDir         = engine.WALDir
 )
 
-// segment is one file of WAL.
-type segment struct {
+// walSegment identifies one 16 MiB file of PostgreSQL's write-ahead log.
+type walSegment struct {
 	timeline uint32
 	number   uint64
 }
 
-func (g segment) String() string {
+func (g walSegment) String() string {
 	return fmt.Sprintf("%08X%08X%08X", g.timeline, g.number/segmentsPerLog, g.number%segmentsPerLog)
 }
 
-func (g segment) historyFile() string { return fmt.Sprintf("%08X.history", g.timeline) }
+func (g walSegment) historyFile() string { return fmt.Sprintf("%08X.history", g.timeline) }
 
-func parseSegment(name string) (g segment, ok bool) {
+func parseSegment(name string) (g walSegment, ok bool) {
 	var high, low uint64
 	_, err := fmt.Sscanf(name, "%8X%8X%8X", &g.timeline, &high, &low)
 	g.number = high*segmentsPerLog + low
 	return g, err == nil && g.String() == name
 }
 
-// parseHistory returns the earlier timelines in a history file, each with the segment in which the next one begins.
-func parseHistory(text string) (ends []segment, err error) {
+// parseHistory parses a timeline history file. It returns, for each earlier timeline, the segment in which the next timeline begins.
+func parseHistory(text string) (ends []walSegment, err error) {
 	for line := range strings.Lines(text) {
 		if line = strings.TrimSpace(line); line == "" || line[0] == '#' {
 			continue
@@ -42,14 +42,15 @@ func parseHistory(text string) (ends []segment, err error) {
 		if _, err := fmt.Sscanf(line, "%d %X/%X", &timeline, &high, &low); err != nil {
 			return nil, fmt.Errorf("a PostgreSQL timeline history file has the invalid line %.80q: %w", line, err)
 		}
-		ends = append(ends, segment{timeline, uint64(high)*segmentsPerLog + uint64(low)/segmentSize})
+		ends = append(ends, walSegment{timeline, uint64(high)*segmentsPerLog + uint64(low)/segmentSize})
 	}
 	return ends, nil
 }
 
-// continuation returns the segments that lead from a chain to end, whose timeline has that history. The chain ended with first
-// after its base backup, and ends with last. A promotion may have branched off before that: a replica lacks what nobody waited for.
-func continuation(first, last, end segment, history []segment, has func(segment) bool) (needed []segment, err error) {
+// segmentsToExtendChain returns the WAL segments that extend a chain up to end, whose timeline has the given history. first was the chain's last
+// segment after its base backup, and last is its last now. A promoted replica may have branched off before last, because it can lack WAL that no
+// commit waited for.
+func segmentsToExtendChain(first, last, end walSegment, history []walSegment, has func(walSegment) bool) (needed []walSegment, err error) {
 	next, related := last.number+1, last.timeline == end.timeline
 	for _, left := range history {
 		if left.timeline == last.timeline {
@@ -63,7 +64,7 @@ func continuation(first, last, end segment, history []segment, has func(segment)
 		for len(history) > 0 && history[0].number <= next {
 			history = history[1:]
 		}
-		g := segment{end.timeline, next}
+		g := walSegment{end.timeline, next}
 		if len(history) > 0 {
 			g.timeline = history[0].timeline
 		}

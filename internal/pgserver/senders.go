@@ -24,47 +24,47 @@ import (
 )
 
 const (
-	// replicaGroup is the role that may read what pg_rewind needs.
-	replicaGroup = "isonomia_replica"
-	replicaNames = "^" + replicaGroup + "_[0-9a-f]{20}$"
-	// replicaKeyFile has the key from which this node derives the passwords of its replicas.
+	// replicaGroup is the PostgreSQL role of which all replicas' roles are members. It may read the files that pg_rewind needs.
+	replicaGroup       = "isonomia_replica"
+	replicaNamePattern = "^" + replicaGroup + "_[0-9a-f]{20}$"
+	// replicaKeyFile holds the key from which the primary's node derives its replicas' passwords.
 	replicaKeyFile = "replicas.key"
 )
 
-// admitting is held, by layout, while roles and slots change.
-var admitting locks.ByName
+// replicaRoleLocks has one lock per data directory, held while the replicas' roles and slots are changed.
+var replicaRoleLocks locks.ByName
 
-// ReplicaName returns the name of a replica's role and slot.
+// ReplicaName returns the name of the PostgreSQL role and replication slot of a node's replica.
 func ReplicaName(lineage, node string) string {
 	return fmt.Sprintf("%s_%.10x", replicaGroup, sha256.Sum256([]byte(lineage+"/"+node)))
 }
 
-// Senders is a session for the replication of a primary, or of a standby that is about to become one. It is not safe for concurrent use.
+// Senders is a session that manages replication on a primary, or on a standby about to be promoted. It is not safe for concurrent use.
 type Senders struct {
 	*pglocal.Conn
 	layout  Layout
 	lineage string
 }
 
-// Senders opens that session, if the data have the given role.
+// Senders opens a session for managing replication. It fails unless the server is running in the given role.
 func (l Layout) Senders(ctx context.Context, want engine.Role) (engine.Senders, error) {
-	c, err := l.senders(ctx, want)
+	c, err := l.openSenders(ctx, want)
 	if err != nil {
 		return nil, err
 	}
 	return c, nil
 }
 
-func (l Layout) senders(ctx context.Context, want engine.Role) (*Senders, error) {
+func (l Layout) openSenders(ctx context.Context, want engine.Role) (*Senders, error) {
 	role, err := l.Role()
-	if _, status := l.postmaster(); err != nil || role != want || status != "ready" {
+	if _, status := l.postmasterStatus(); err != nil || role != want || status != "ready" {
 		return nil, cmp.Or(err, pglocal.ErrNotRunning)
 	}
 	c, err := l.Connect(ctx)
 	if err != nil {
 		return nil, err
 	}
-	lineage, err := l.Lineage() // it does not change while the session lasts
+	lineage, err := l.Lineage() // the lineage cannot change during the session
 	if err != nil {
 		c.Close()
 		return nil, err
@@ -72,11 +72,11 @@ func (l Layout) senders(ctx context.Context, want engine.Role) (*Senders, error)
 	return &Senders{c, l, lineage}, nil
 }
 
-// Admit gives a replica its role and its slot.
+// Admit creates a replica's login role and replication slot, and returns what the replica needs to connect and to check its history.
 func (c *Senders) Admit(ctx context.Context, node string) (o engine.Offer, err error) {
-	defer admitting.Lock(string(c.layout))()
-	o.Lineage, o.Unchecked = c.lineage, c.layout.unchecked()
-	if o.Password, err = c.makeRole(ctx, ReplicaName(c.lineage, node)); err != nil {
+	defer replicaRoleLocks.Lock(string(c.layout))()
+	o.Lineage, o.Unchecked = c.lineage, c.layout.uncheckedTimelines()
+	if o.Password, err = c.createReplicaRole(ctx, ReplicaName(c.lineage, node)); err != nil {
 		return o, err
 	}
 	if err := c.Reserve(ctx, node); err != nil {
@@ -88,12 +88,12 @@ func (c *Senders) Admit(ctx context.Context, node string) (o engine.Offer, err e
 	if o.Timeline, o.Oldest, err = c.layout.walExtent(); err != nil || o.Timeline == 1 {
 		return o, err
 	}
-	history, err := c.Value(ctx, "SELECT pg_read_file($1, 0, 1000000, true)", walDir+"/"+segment{timeline: o.Timeline}.historyFile())
+	history, err := c.Value(ctx, "SELECT pg_read_file($1, 0, 1000000, true)", walDir+"/"+walSegment{timeline: o.Timeline}.historyFile())
 	o.Forks = parseForks(history)
 	return o, err
 }
 
-func (c *Senders) makeRole(ctx context.Context, name string) (password string, err error) {
+func (c *Senders) createReplicaRole(ctx context.Context, name string) (password string, err error) {
 	key, err := os.ReadFile(c.layout.Conf(replicaKeyFile))
 	if errors.Is(err, fs.ErrNotExist) {
 		key = []byte(rand.Text())
@@ -120,7 +120,7 @@ func (c *Senders) makeRole(ctx context.Context, name string) (password string, e
 		ALTER ROLE %[2]s LOGIN REPLICATION PASSWORD '%[3]s'`, replicaGroup, name, verifier))
 }
 
-// Reserve makes slots for replicas, and replaces those that were lost. A new slot keeps the WAL since the last checkpoint.
+// Reserve creates replication slots for the nodes' replicas, and replaces lost slots. A new slot keeps the WAL since the last checkpoint.
 func (c *Senders) Reserve(ctx context.Context, nodes ...string) (err error) {
 	for _, node := range nodes {
 		err = errors.Join(err, c.Exec(ctx, fmt.Sprintf(`
@@ -131,9 +131,9 @@ func (c *Senders) Reserve(ctx context.Context, nodes ...string) (err error) {
 	return err
 }
 
-// Unreserve drops the slots of a standby that was not promoted after all.
+// Unreserve drops the replication slots of a standby that was not promoted after all.
 func (c *Senders) Unreserve(ctx context.Context) error {
-	return c.Exec(ctx, "SELECT pg_drop_replication_slot(slot_name) FROM pg_replication_slots WHERE slot_name ~ $1", replicaNames)
+	return c.Exec(ctx, "SELECT pg_drop_replication_slot(slot_name) FROM pg_replication_slots WHERE slot_name ~ $1", replicaNamePattern)
 }
 
 // Disconnect ends the sessions of a replica that are older than age.
@@ -142,10 +142,10 @@ func (c *Senders) Disconnect(ctx context.Context, node string, age time.Duration
 		ReplicaName(c.lineage, node), age.Seconds())
 }
 
-// Dismiss drops the roles and slots of all nodes but those that named returns. It fails while a session that it has ended holds a slot.
+// Dismiss drops the roles and slots of all replicas except those that named returns. It fails while a terminated session still holds a slot.
 func (c *Senders) Dismiss(ctx context.Context, named func() []string) error {
-	defer admitting.Lock(string(c.layout))()
-	rows, err := c.Query(ctx, "SELECT rolname FROM pg_roles WHERE rolname ~ $1 UNION SELECT slot_name FROM pg_replication_slots WHERE slot_name ~ $1", replicaNames)
+	defer replicaRoleLocks.Lock(string(c.layout))()
+	rows, err := c.Query(ctx, "SELECT rolname FROM pg_roles WHERE rolname ~ $1 UNION SELECT slot_name FROM pg_replication_slots WHERE slot_name ~ $1", replicaNamePattern)
 	for _, row := range rows {
 		if !slices.ContainsFunc(named(), func(node string) bool { return ReplicaName(c.lineage, node) == row[0] }) {
 			err = errors.Join(err,
@@ -157,7 +157,7 @@ func (c *Senders) Dismiss(ctx context.Context, named func() []string) error {
 	return err
 }
 
-// Sample observes the streams. Only the one that holds a replica's slot counts.
+// Sample returns the current position of each replication stream. Only the stream that holds a replica's slot counts.
 func (c *Senders) Sample(ctx context.Context) (engine.Sample, error) {
 	rows, err := c.Query(ctx, `SELECT pg_current_wal_flush_lsn(), application_name, slot_name, flush_lsn, replay_lsn, extract(epoch FROM replay_lag)::text
 		FROM (SELECT) AS one LEFT JOIN (pg_stat_replication JOIN pg_replication_slots ON active_pid = pid)
@@ -165,14 +165,14 @@ func (c *Senders) Sample(ctx context.Context) (engine.Sample, error) {
 	sample := engine.Sample{Senders: map[string]engine.Sender{}}
 	for _, row := range rows {
 		if sample.Flushed = parsePosition(row[0]); row[2] == ReplicaName(c.lineage, row[1]) {
-			lag, _ := time.ParseDuration(row[5] + "s") // an idle stream has none
+			lag, _ := time.ParseDuration(row[5] + "s") // an idle stream reports no lag
 			sample.Senders[row[1]] = engine.Sender{Flushed: parsePosition(row[3]), Replayed: parsePosition(row[4]), ReplayLag: lag}
 		}
 	}
 	return sample, err
 }
 
-// Checkpoint writes one, and returns a position behind its record.
+// Checkpoint writes a checkpoint, and returns a WAL position just after the start of its record.
 func (c *Senders) Checkpoint(ctx context.Context) (engine.Position, error) {
 	if err := c.Exec(ctx, "CHECKPOINT"); err != nil {
 		return 0, err
@@ -181,7 +181,7 @@ func (c *Senders) Checkpoint(ctx context.Context) (engine.Position, error) {
 	return parsePosition(text) + 1, err
 }
 
-// Size returns the bytes of all databases.
+// Size returns the total size of all databases in bytes.
 func (c *Senders) Size(ctx context.Context) (int64, error) {
 	text, err := c.Value(ctx, "SELECT sum(pg_database_size(oid)) FROM pg_database")
 	if err != nil {
@@ -190,16 +190,16 @@ func (c *Senders) Size(ctx context.Context) (int64, error) {
 	return strconv.ParseInt(text, 10, 64)
 }
 
-// Barrier returns a new position in the WAL, behind which every commit waits as the stored rule says.
+// Barrier returns a new WAL position after which every commit waits for replicas as the stored commit rule says.
 //
-// A new session has the postmaster's settings, so it shows that all processes were told to reload. A walsender does that before it
-// reads the reply to any later WAL. Whether sessions wait at all is up to a flag that the checkpointer sets when it reloads. It may
-// begin one checkpoint before that, but not two.
+// A new session has the postmaster's settings, so it proves that all processes were told to reload. A walsender reloads before it reads the reply to
+// any later WAL. Whether sessions wait at all depends on a flag that the checkpointer sets when it reloads. It may begin one checkpoint before
+// reloading, but not two.
 func (l Layout) Barrier(ctx context.Context, rule state.CommitRule) (engine.Position, error) {
 	if err := l.Reread(); err != nil {
 		return 0, err
 	}
-	c, err := l.senders(ctx, engine.Primary)
+	c, err := l.openSenders(ctx, engine.Primary)
 	if err != nil {
 		return 0, err
 	}
@@ -213,17 +213,17 @@ func (l Layout) Barrier(ctx context.Context, rule state.CommitRule) (engine.Posi
 	return c.Checkpoint(ctx)
 }
 
-// Altered names the file of ALTER SYSTEM if somebody may have got around the ban on that, and weakened the commit rule.
+// Altered returns the name of ALTER SYSTEM's file if somebody has bypassed the ban on it, which could weaken the commit rule; otherwise "".
 func (l Layout) Altered() string {
-	text, err := l.note(alteredFile)
+	text, err := l.readSmallFile(alterSystemFile)
 	empty := err == nil && text == ""
-	if empty || errors.Is(err, fs.ErrNotExist) || isShortage(err) || errors.Is(err, syscall.EIO) { // each sample looks again
+	if empty || errors.Is(err, fs.ErrNotExist) || isResourceShortage(err) || errors.Is(err, syscall.EIO) { // after a read error, the next sample checks again
 		return ""
 	}
-	return alteredFile
+	return alterSystemFile
 }
 
-// ResetAltered undoes that.
+// ResetAltered empties ALTER SYSTEM's file, and has the server reload its configuration.
 func (s Server) ResetAltered() error {
 	if err := s.forbidAlterSystem(); err != nil {
 		return err

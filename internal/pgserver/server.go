@@ -13,23 +13,23 @@ import (
 	"github.com/isonomia-mesh/isonomia/model/types"
 )
 
-// workTimeout bounds a program that reads or writes all data.
-const workTimeout = 24 * time.Hour
+// bulkWorkTimeout is the timeout for a program that reads or writes all of a server's data.
+const bulkWorkTimeout = 24 * time.Hour
 
-// Server is a server on this node, whether or not it runs.
+// Server gives access to a PostgreSQL server's directory and programs on this node, whether or not the server is running.
 type Server struct {
 	Layout
 	Programs
-	Owner *statedir.Owner // nil: the agent, which is not root
+	Owner *statedir.Owner // the server's user; nil if the agent is not root and runs it as itself
 	In    activate.Instance
 
-	image *image // nil: the programs are the node's
+	image *image // nil if the server uses the node's installed programs
 }
 
-// Open returns an instance's server, with the programs of the version that the instance asks for. It changes nothing.
+// Open returns an instance's server, with the programs of the version that the instance asks for. It changes nothing on disk.
 func Open(ctx context.Context, in activate.Instance) (s Server, err error) {
 	s = Server{Layout: Layout(in.StateDir), In: in}
-	if in.Spec.UID == 0 && in.Spec.User == "" { // only its mark describes it
+	if in.Spec.UID == 0 && in.Spec.User == "" { // the instance is known only from the registry, which has no user
 		s.Owner, err = statedir.OwnerAt(s.Data())
 	} else {
 		s.Owner, err = statedir.OwnerOf(in.Spec)
@@ -47,13 +47,13 @@ func Open(ctx context.Context, in activate.Instance) (s Server, err error) {
 	return s.WithMajor(ctx, major)
 }
 
-// WithMajor returns s with the programs of another major version. Those that ran the data last count, too.
+// WithMajor returns s with the programs of another major version. It also searches the directory of the programs that last ran on the data.
 func (s Server) WithMajor(ctx context.Context, major int) (_ Server, err error) {
 	if s.image != nil {
-		return s, s.checkImageOpens(major)
+		return s, s.checkImageMatchesDataVersion(major)
 	}
 	if s.Programs, err = FindPrograms(ctx, types.PostgreSQLPrograms.In(s.In.Settings), major); err != nil && major != 0 {
-		last, _ := os.ReadFile(s.Conf(programsFile)) // absent before the first start
+		last, _ := os.ReadFile(s.Conf(programsFile)) // the file is missing before the first start
 		if p, lastErr := FindPrograms(ctx, string(last), major); lastErr == nil {
 			s.Programs, err = p, nil
 		}
@@ -73,21 +73,21 @@ func (s Server) program(name string) string {
 	return filepath.Join(s.Bin, name)
 }
 
-// Command runs one of PostgreSQL's programs as the server's user. It sees only the server's directory, which MakeDirs has made.
-// A client reaches the server as its superuser, if the server ran when Command was called.
+// Command returns a command that runs a PostgreSQL program as the server's user. It sees only the server's directory, which MakeDirs must have
+// created. A client program connects as the superuser, if the server was running when Command was called.
 func (s Server) Command(program string, args ...string) runner.Command {
-	c := runner.Command{Program: s.program(program), Dirs: []string{s.Bin}, Args: args, User: s.Owner.User(), Dir: "/", Timeout: workTimeout,
+	c := runner.Command{Program: s.program(program), Dirs: []string{s.Bin}, Args: args, User: s.Owner.User(), Dir: "/", Timeout: bulkWorkTimeout,
 		View: &runner.View{Write: []string{string(s.Layout)}}, System: s.In.System,
 		Env: []string{"PGUSER=" + pglocal.Superuser, "PGDATABASE=" + pglocal.Superuser, "PGAPPNAME=isonomia", "PGOPTIONS=" + pglocal.SessionOptions(pglocal.ServerMajor(s.Sockets()))}}
 	if s.image != nil {
 		return s.inImage(c)
 	}
-	if s.Owner != nil { // initdb and postgres --single insist on a name for their user
+	if s.Owner != nil { // initdb and postgres --single need a passwd entry for their user
 		c.View.Lent = map[string]string{"/etc/passwd": statedir.RealPath(s.Conf(passwdFile))}
 	}
 	socket, err := pglocal.FindSocket(s.Sockets())
 	if err != nil {
-		c.Env = append(c.Env, "PGHOST="+s.Sockets()) // never the machine's server
+		c.Env = append(c.Env, "PGHOST="+s.Sockets()) // so that a client never connects to the machine's own PostgreSQL server
 		return c
 	}
 	c.Env, c.View.Sockets = append(c.Env, "PGHOST="+socket.Dir, "PGPORT="+socket.Port), []string{socket.Path()}

@@ -19,14 +19,14 @@ func TestSpoolIsBounded(t *testing.T) {
 		sizeAndFree string
 		want        int
 	}{{"9000 9000", 1}, {"9000 9000", 2}, {"600 600", 1}, {"9000 9000", 2}, {"9000 150", 1}} {
-		cmd := exec.Command("/bin/sh", "-c", strings.NewReplacer("%p", "wal", "%f", segment{1, uint64(i)}.String()).Replace(archiveCommand))
+		cmd := exec.Command("/bin/sh", "-c", strings.NewReplacer("%p", "wal", "%f", walSegment{1, uint64(i)}.String()).Replace(archiveCommand))
 		cmd.Dir, cmd.Env = s.Data(), []string{"PATH=" + bin, "BLOCKS=" + step.sizeAndFree}
 		out, err := cmd.CombinedOutput()
 		if left, _ := s.PruneSpool(func(string) string { return "" }); err != nil || left != step.want {
 			t.Fatalf("step %d: %d segments, want %d: %v %s", i, left, step.want, err, out)
 		}
 	}
-	if left, err := s.PruneSpool(func(string) string { return segment{2, 3}.String() }); left != 0 || err != nil {
+	if left, err := s.PruneSpool(func(string) string { return walSegment{2, 3}.String() }); left != 0 || err != nil {
 		t.Errorf("%d segments of an earlier timeline are left: %v", left, err)
 	}
 }
@@ -42,10 +42,10 @@ func TestAStuckSpoolLeavesTheReserve(t *testing.T) {
 		copying         bool
 		want            int
 	}{{"9000", "1 hour", false, 1}, {"9000", "1 hour", false, 2}, {"1500", "1 minute", false, 3}, {"1500", "1 hour", true, 4}, {"1500", "1 hour", false, 1}} {
-		if step.copying && s.WriteConf(copyingFile, "") != nil {
+		if step.copying && s.WriteConf(baseBackupMarkerFile, "") != nil {
 			t.Fatal("no mark of a base backup")
 		}
-		cmd := exec.CommandContext(t.Context(), "/bin/sh", "-c", `touch -c -d "$WAITED ago" ../spool/*; `+spoolProgram, "sh", "wal", segment{1, uint64(i)}.String())
+		cmd := exec.CommandContext(t.Context(), "/bin/sh", "-c", `touch -c -d "$WAITED ago" ../spool/*; `+spoolScriptBody, "sh", "wal", walSegment{1, uint64(i)}.String())
 		cmd.Dir, cmd.Env = s.Data(), []string{"PATH=" + bin + ":/bin", "FREE=" + step.freeKiB, "WAITED=" + step.waited, "reserve=2048000"}
 		out, err := cmd.CombinedOutput()
 		if left, _ := s.PruneSpool(func(string) string { return "" }); err != nil || left != step.want {

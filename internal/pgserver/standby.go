@@ -24,25 +24,25 @@ import (
 )
 
 const (
-	// The keeper's prefixes for standbys, and for the programs that copy their data. Observe shows neither.
+	// The module names under which the keeper (process supervisor) runs standbys and the programs that copy their data. Observe lists neither.
 	standbyModule = Type + "-standby"
 	copyModule    = Type + "-copy"
 
-	passwordFile = "pgpass"
-	launchFile   = "launch" // see launchNote
-	standbyPort  = "main"
-	// streamTimeout ends a silent stream on both sides. The proxy between them may keep a dead connection open for minutes.
+	passwordFile    = "pgpass"
+	launchFile      = "launch" // see launchRecord
+	standbyPortName = "main"
+	// streamTimeout makes both sides close a silent replication stream. The proxy between them may keep a dead connection open for minutes.
 	streamTimeout = "10s"
 )
 
-// Standby is a server in the role of a replica.
+// Standby is a PostgreSQL server that runs as a replica.
 type Standby struct {
 	Server
-	m     *Module
-	fixed map[string]string // the settings that it cannot reload
+	m                   *Module
+	restartOnlySettings map[string]string // the settings that can change only with a restart
 }
 
-// standbyInstance returns what the keeper knows of the standby of an instance's state. It needs no lease.
+// standbyInstance derives the description of a standby process from its server's instance. A standby is not exclusive, so it needs no lease.
 func standbyInstance(in activate.Instance) activate.Instance {
 	in.ID, in.RunDir = state.CustodyKey(in.System, in.Service, in.Container), in.StateDir+"/standby"
 	in.Exclusive, in.Epoch, in.Spec.Env = false, 0, withoutClientVariables(in.Spec.Env)
@@ -55,12 +55,12 @@ func standbyInstance(in activate.Instance) activate.Instance {
 	return in
 }
 
-// Standby returns the standby for a server's instance, which is described as if it were on this node. It changes nothing.
+// Standby returns the standby for a server's instance, which must be described as if it ran on this node. It changes nothing on disk.
 func (m *Module) Standby(ctx context.Context, in activate.Instance) (Standby, error) {
 	s, err := Open(ctx, standbyInstance(in))
 	fixed := types.NeedRestart(in.WrittenSettings())
 	for name := range fixed {
-		fixed[name] = in.Settings[name] // a secret may get another value
+		fixed[name] = in.Settings[name] // use the resolved value, so that a changed secret is noticed
 	}
 	return Standby{s, m, fixed}, err
 }
@@ -75,7 +75,7 @@ func (m *Module) Server(ctx context.Context, in activate.Instance) (engine.Serve
 	return m.Standby(ctx, in)
 }
 
-// Standbys returns the custody keys of the standbys and copies that the keeper has.
+// Standbys returns the custody keys of the servers for which a standby, clone or rewind process exists on this node.
 func (m *Module) Standbys(ctx context.Context) (components []string, err error) {
 	standbys, err := m.standbys.Observe(ctx)
 	copies, copiesErr := m.copies.Observe(ctx)
@@ -85,23 +85,23 @@ func (m *Module) Standbys(ctx context.Context) (components []string, err error) 
 	return components, cmp.Or(err, copiesErr)
 }
 
-// StopStandby shuts down the standby on an instance's state, and ends a copy that an earlier agent has begun.
+// StopStandby shuts down the standby on an instance's data, and stops any clone or rewind that an earlier agent has started.
 func (m *Module) StopStandby(ctx context.Context, in activate.Instance) error {
 	in = standbyInstance(in)
 	return errors.Join(m.standbys.Stop(ctx, in), m.copies.Stop(ctx, in))
 }
 
-// Stop is StopStandby.
+// Stop shuts down this standby; see Module.StopStandby.
 func (s Standby) Stop(ctx context.Context) error { return s.m.StopStandby(ctx, s.In) }
 
-// conninfo returns the connection string for a primary with data of the given lineage. No other primary has that role.
+// conninfo returns the connection string for a primary. The user name depends on the lineage, so a primary with other data rejects it.
 func (s Standby) conninfo(up engine.Upstream, lineage string) string {
 	quote := strings.NewReplacer(`\`, `\\`, `'`, `\'`).Replace
 	return fmt.Sprintf("host='%s' port=%d user=%s passfile='%s' dbname=postgres gssencmode=disable connect_timeout=10",
 		quote(up.Host), up.Port, ReplicaName(lineage, up.Node), quote(s.Conf(passwordFile)))
 }
 
-// CanFollow reports whether the data are of the programs' major version.
+// CanFollow reports whether the data has the same major version as the PostgreSQL programs.
 func (s Standby) CanFollow() bool {
 	major, err := s.DataMajor()
 	return err == nil && major == s.Major
@@ -131,32 +131,32 @@ func (s Standby) setPassword(password string) error {
 	return os.Chown(s.Conf(passwordFile), s.Owner.UID, s.Owner.GID)
 }
 
-func (s Standby) role(up engine.Upstream) (Settings, error) {
+func (s Standby) standbySettings(up engine.Upstream) (Settings, error) {
 	lineage, err := s.Lineage()
 	role := Settings{"primary_conninfo": "", "primary_slot_name": ReplicaName(lineage, up.Node), "recovery_target_timeline": "latest",
 		"recovery_min_apply_delay": "0", "wal_receiver_timeout": streamTimeout, "wal_receiver_status_interval": "1s", "wal_retrieve_retry_interval": "1s",
-		"default_transaction_read_only": "on"} // for the moment between a promotion in place and the shutdown
+		"default_transaction_read_only": "on"} // prevents writes between the promotion of the running standby and its shutdown
 	if up.Host != "" {
 		role["primary_conninfo"] = fmt.Sprintf("%s application_name=%s options='-c wal_sender_timeout=%s'", s.conninfo(up, lineage), up.Node, streamTimeout)
-	} else { // it is about to be promoted, and must replay all that it has
+	} else { // without a primary, the standby is about to be promoted, so queries must not delay replay
 		role["max_standby_streaming_delay"], role["max_standby_archive_delay"] = "0", "0"
 	}
 	return role, err
 }
 
-// Follow has the standby run with the instance's settings, and stream from up. It returns the port for queries, without waiting for
-// the server. If the standby has died, Follow returns an *activate.ExitedError once, and the next call starts it.
+// Follow makes sure that the standby runs with the instance's settings and streams from up. It returns the port for queries, without waiting for the
+// server. If the standby has died, Follow returns an *activate.ExitedError once, and the next call restarts it.
 func (s Standby) Follow(ctx context.Context, up engine.Upstream) (port int, err error) {
-	role, err := s.role(up)
+	role, err := s.standbySettings(up)
 	if err != nil {
 		return 0, err
 	}
-	s.In.Attempt = s.checksum(s.In.Settings) // so a later agent sees whether the standby was launched with these settings
+	s.In.Attempt = s.launchChecksum(s.In.Settings) // lets a later agent see whether the standby was launched with these settings
 	r, launched, err := s.m.standbys.Launched(ctx, s.In)
 	switch {
 	case err != nil:
 	case launched && r.Exit != nil && !r.Exit.Stopped:
-		output, _ := s.m.standbys.Output(ctx, s.In) // the error is of use without it
+		output, _ := s.m.standbys.Output(ctx, s.In) // the error is useful even without the output
 		err = cmp.Or[error](s.Stop(ctx), &activate.ExitedError{Exit: *r.Exit, Output: output})
 	case launched && r.Exit == nil && s.canReload(r.Attempt):
 		err = s.reconfigure(role)
@@ -166,13 +166,13 @@ func (s Standby) Follow(ctx context.Context, up engine.Upstream) (port int, err 
 		}
 	}
 	if err == nil {
-		_ = s.WriteConf(launchFile, s.launchNote(r.Attempt)) // without it, the next change of a setting restarts the standby
+		_ = s.WriteConf(launchFile, s.launchRecord(r.Attempt)) // if this fails, the next change of a setting restarts the standby instead of reloading it
 	}
-	return r.Ports[standbyPort], s.explainFull(err)
+	return r.Ports[standbyPortName], s.explainDiskFull(err)
 }
 
-// checksum covers settings, and all else that a standby is launched with.
-func (s Standby) checksum(settings map[string]string) int {
+// launchChecksum hashes the given settings together with everything else that a standby is launched with.
+func (s Standby) launchChecksum(settings map[string]string) int {
 	all := fmt.Append(nil, settings, s.In.Spec.Needs, s.In.Spec.Host, s.In.Spec.UID, s.Programs)
 	if s.image != nil {
 		all = fmt.Append(all, s.In.Package, s.In.Uses, s.In.Spec.Env, s.In.Spec.Files, s.In.Spec.Launch, s.In.Spec.Command)
@@ -180,17 +180,19 @@ func (s Standby) checksum(settings map[string]string) int {
 	return int(crc32.ChecksumIEEE(all) >> 1)
 }
 
-// launchNote ties an attempt to what it cannot reload. The attempt's own number cannot say that: earlier releases have launched standbys.
-func (s Standby) launchNote(attempt int) string { return fmt.Sprintln(attempt, s.checksum(s.fixed)) }
+// launchRecord pairs a launch attempt with a checksum of its restart-only settings. Attempt numbers from earlier releases do not encode these.
+func (s Standby) launchRecord(attempt int) string {
+	return fmt.Sprintln(attempt, s.launchChecksum(s.restartOnlySettings))
+}
 
-// canReload reports whether the standby that runs as an attempt needs no restart for the instance's settings.
+// canReload reports whether the standby launched as the given attempt can adopt the instance's settings without a restart.
 func (s Standby) canReload(attempt int) bool {
-	note, _ := os.ReadFile(s.Conf(launchFile)) // a missing one differs
-	return attempt == s.In.Attempt || string(note) == s.launchNote(attempt)
+	note, _ := os.ReadFile(s.Conf(launchFile)) // a missing file counts as different
+	return attempt == s.In.Attempt || string(note) == s.launchRecord(attempt)
 }
 
 func (s Standby) reconfigure(role Settings) error {
-	was, _ := os.ReadFile(s.Conf(configFile)) // a missing one differs
+	was, _ := os.ReadFile(s.Conf(configFile)) // a missing file counts as different
 	if err := s.WriteConfig(role); err != nil {
 		return err
 	}
@@ -200,9 +202,9 @@ func (s Standby) reconfigure(role Settings) error {
 	return s.Reread()
 }
 
-// Reread has the server read its configuration, if it runs. Unlike Reload, it also reaches one that takes no sessions yet.
+// Reread sends SIGHUP to the server, if it is running. Unlike Reload, it also works while the server accepts no sessions.
 func (l Layout) Reread() error {
-	if pid, _ := l.postmaster(); pid != 0 {
+	if pid, _ := l.postmasterStatus(); pid != 0 {
 		return syscall.Kill(pid, syscall.SIGHUP)
 	}
 	return nil
@@ -215,15 +217,15 @@ func (s Standby) launch(ctx context.Context, role Settings) error {
 	if err := s.prepareLaunch(role); err != nil {
 		return err
 	}
-	limits, err := s.limits(ctx)
+	limits, err := s.raisedLimitArguments(ctx)
 	if err != nil {
 		return err
 	}
 	in := s.Process()
-	in.Spec.Floating, in.Spec.Ports = true, map[string]int{standbyPort: 0}
-	port := state.PortPlaceholder(standbyPort)
-	if s.image != nil { // any other port of an image would get a random number
-		port, in.Spec.Launch.Own = s.image.port, standbyPort+"="+s.image.port
+	in.Spec.Floating, in.Spec.Ports = true, map[string]int{standbyPortName: 0}
+	port := state.PortPlaceholder(standbyPortName)
+	if s.image != nil { // for an image, any port but its own would be mapped to a random number
+		port, in.Spec.Launch.Own = s.image.port, standbyPortName+"="+s.image.port
 	}
 	in.Spec.Command = slices.Concat(in.Spec.Command, in.Spec.Args, limits,
 		[]string{"--port=" + port, "--synchronous_standby_names=" + pglocal.NoStandby})
@@ -231,8 +233,8 @@ func (s Standby) launch(ctx context.Context, role Settings) error {
 	return s.m.standbys.Launch(ctx, in)
 }
 
-// sharedLimits are the settings that may not be lower on a standby than they were on the primary whose WAL it replays.
-var sharedLimits = map[string]struct{ label, standard string }{
+// standbyMinimumSettings are the settings that must be at least as high on a standby as on the primary whose WAL it replays.
+var standbyMinimumSettings = map[string]struct{ label, standard string }{
 	"max_connections":           {"max_connections", "100"},
 	"max_worker_processes":      {"max_worker_processes", "8"},
 	"max_wal_senders":           {"max_wal_senders", "10"},
@@ -240,22 +242,22 @@ var sharedLimits = map[string]struct{ label, standard string }{
 	"max_locks_per_transaction": {"max_locks_per_xact", "64"},
 }
 
-// limits returns arguments for those that the model has lowered.
-func (s Standby) limits(ctx context.Context) (args []string, err error) {
+// raisedLimitArguments returns command-line arguments that raise the standby's limits to the primary's, where the model has lowered them.
+func (s Standby) raisedLimitArguments(ctx context.Context) (args []string, err error) {
 	fields, err := s.controlFields(ctx)
 	all, settingsErr := s.settings(nil)
-	for _, name := range slices.Sorted(maps.Keys(sharedLimits)) {
-		needed, _ := strconv.Atoi(fields[sharedLimits[name].label+" setting"]) // 0 raises nothing
-		if set, _ := strconv.Atoi(cmp.Or(all[name], sharedLimits[name].standard)); needed > set {
+	for _, name := range slices.Sorted(maps.Keys(standbyMinimumSettings)) {
+		needed, _ := strconv.Atoi(fields[standbyMinimumSettings[name].label+" setting"]) // an unparsable value gives 0, which raises nothing
+		if set, _ := strconv.Atoi(cmp.Or(all[name], standbyMinimumSettings[name].standard)); needed > set {
 			args = append(args, fmt.Sprintf("--%s=%d", name, needed))
 		}
 	}
 	return args, cmp.Or(err, settingsErr)
 }
 
-// Replay asks the standby. It fails until the data are consistent.
+// Replay queries the standby's replay status. It fails until recovery has reached a consistent state.
 func (l Layout) Replay(ctx context.Context) (engine.Replay, error) {
-	if _, status := l.postmaster(); status != "ready" {
+	if _, status := l.postmasterStatus(); status != "ready" {
 		return engine.Replay{}, errors.New("the PostgreSQL standby does not accept queries")
 	}
 	ctx, cancel := context.WithTimeout(ctx, pingTimeout)
@@ -272,8 +274,8 @@ func (l Layout) Replay(ctx context.Context) (engine.Replay, error) {
 		Position: parsePosition(row[3]), Redo: parsePosition(row[4])}, nil
 }
 
-// lastCommit returns the time of the newest commit that the standby has replayed; zero if it does not say.
-func (l Layout) lastCommit(ctx context.Context) time.Time {
+// lastReplayedCommitTime returns the time of the newest commit that the standby has replayed, or zero if it is unknown.
+func (l Layout) lastReplayedCommitTime(ctx context.Context) time.Time {
 	rows, err := l.Ask(ctx, "SELECT coalesce(floor(extract(epoch FROM pg_last_xact_replay_timestamp())), 0)::bigint")
 	if err != nil {
 		return time.Time{}
@@ -284,9 +286,9 @@ func (l Layout) lastCommit(ctx context.Context) time.Time {
 	return time.Time{}
 }
 
-// Recovering returns the beginning of the segment that the standby reads or waits for; 0 if that is unknown. It needs no session.
+// Recovering returns the start of the WAL segment that the standby is reading or waiting for, or 0 if unknown. It needs no session.
 func (l Layout) Recovering() engine.Position {
-	pid, _ := l.postmaster()
+	pid, _ := l.postmasterStatus()
 	for word := range strings.FieldsSeq(strings.ReplaceAll(recoveryProgress(pid), "\x00", " ")) {
 		if g, ok := parseSegment(word); ok {
 			return engine.Position(g.number * segmentSize)
@@ -295,7 +297,7 @@ func (l Layout) Recovering() engine.Position {
 	return 0
 }
 
-// Timeline returns the newest timeline of which the data have WAL.
+// Timeline returns the newest timeline among the WAL segments in PGDATA.
 func (l Layout) Timeline() (uint32, error) {
 	timeline, _, err := l.walExtent()
 	return timeline, err

@@ -19,50 +19,50 @@ import (
 	"github.com/isonomia-mesh/isonomia/model/state"
 )
 
-// copyTimeout is how long a clone or a rewind may make no progress. Each begins with a checkpoint or a scan of the WAL.
-const copyTimeout = 5 * time.Minute
+// copyStallTimeout is how long a clone or a rewind may make no progress. It is long because each starts with a checkpoint or a scan of the WAL.
+const copyStallTimeout = 5 * time.Minute
 
-// Release makes sure that no server runs on the data, and marks them as garbage for when the replica is not wanted any more.
-// rule is from a State in which another node is the primary.
+// Release stops any server on the data, and marks the data as garbage in case the replica is later removed. rule must come from a State in which
+// another node is the primary.
 func (s Standby) Release(ctx context.Context, rule state.CommitRule) error {
 	hurried := s.In
-	hurried.Spec.Grace = time.Second // a former primary has had its time, and may hang
-	if err := s.m.endOthers(ctx, hurried); err != nil {
+	hurried.Spec.Grace = time.Second // a former primary has already had time to stop, and may hang
+	if err := s.m.stopOtherInstances(ctx, hurried); err != nil {
 		return err
 	}
 	if s.Runs() {
 		return fmt.Errorf("a PostgreSQL server that Isonomia did not start runs in %s: stop that server", s.Data())
 	}
 	if err := s.m.Deactivate(s.In); err != nil {
-		return s.explainFull(err)
+		return s.explainDiskFull(err)
 	}
 	if err := s.m.Made(s.In); err != nil {
-		return s.explainFull(err)
+		return s.explainDiskFull(err)
 	}
-	return s.explainFull(s.noteDemotion(rule))
+	return s.explainDiskFull(s.recordDemotion(rule))
 }
 
-// DropCopy deletes what an interrupted clone or rewind has left. No other work on the data may be under way.
-func (l Layout) DropCopy() error { return statedir.Remove(string(l.beside())) }
+// DropCopy deletes the files of an interrupted clone or rewind. No other work on the data may be running.
+func (l Layout) DropCopy() error { return statedir.Remove(string(l.staging())) }
 
-// copyConninfo is for programs whose sessions rest while they work on the disk. The server would compile pg_rewind's
-// query for its files, which takes far longer than running it.
+// copyConninfo returns the connection string for pg_basebackup and pg_rewind, whose sessions are idle while they work on the disk. It disables JIT,
+// because compiling pg_rewind's file query takes far longer than running it.
 func (s Standby) copyConninfo(from engine.Source) string {
-	return fmt.Sprintf("%s options='%s -c jit=off -c wal_sender_timeout=%.0fs'", s.conninfo(from.Upstream, from.Lineage), pglocal.Unhurried(s.Major), copyTimeout.Seconds())
+	return fmt.Sprintf("%s options='%s -c jit=off -c wal_sender_timeout=%.0fs'", s.conninfo(from.Upstream, from.Lineage), pglocal.Unhurried(s.Major), copyStallTimeout.Seconds())
 }
 
-// Clone replaces the released data with a base backup.
+// Clone replaces the data with a base backup of the primary. Call Release first.
 func (s Standby) Clone(ctx context.Context, from engine.Source) error {
-	return s.explainFull(s.Replace(func(fresh Server) error {
+	return s.explainDiskFull(s.Replace(func(fresh Server) error {
 		return s.copyInto(ctx, fresh, from, "pg_basebackup", "--pgdata="+fresh.Data(), "--dbname="+s.copyConninfo(from),
 			"--slot="+ReplicaName(from.Lineage, from.Node), "--wal-method=stream", "--checkpoint=fast", "--no-manifest", "--no-password")
 	}))
 }
 
-// Rewind takes the released data back to where the primary's timeline has left theirs. It moves them aside first, so
-// a failure or a crash leaves no data, rather than damaged ones.
+// Rewind takes the data back to where the primary's timeline diverged from it. Call Release first. It moves the data aside while it works, so a
+// failure or a crash leaves no data rather than damaged data.
 func (s Standby) Rewind(ctx context.Context, from engine.Source) error {
-	return s.explainFull(s.Replace(func(fresh Server) error {
+	return s.explainDiskFull(s.Replace(func(fresh Server) error {
 		if err := s.moveData(fresh.Layout); err != nil {
 			return err
 		}
@@ -77,7 +77,7 @@ func (s Standby) Rewind(ctx context.Context, from engine.Source) error {
 	}))
 }
 
-// moveData durably puts PGDATA in the place of an empty one.
+// moveData durably moves PGDATA into another layout, replacing that layout's empty PGDATA.
 func (l Layout) moveData(to Layout) error {
 	if err := os.Remove(to.Data()); err != nil {
 		return err
@@ -88,22 +88,22 @@ func (l Layout) moveData(to Layout) error {
 	return durable.SyncDir(string(l))
 }
 
-// checkRewound fails if the data lack WAL that they need to become consistent. pg_rewind copies what the primary has left, and says nothing.
+// checkRewound fails if the rewound data lacks WAL that it needs to become consistent. pg_rewind does not report WAL that the primary has deleted.
 func (s Server) checkRewound(ctx context.Context) error {
 	var from string
-	label, err := s.note("backup_label") // absent if pg_rewind saw nothing to do, although the data have diverged
+	label, err := s.readSmallFile("backup_label") // the file is missing if pg_rewind saw nothing to do, although the data has diverged
 	if err == nil {
 		_, err = fmt.Sscanf(label, "START WAL LOCATION: %s", &from)
 	}
 	fields, controlErr := s.controlFields(ctx)
 	timeline, timelineErr := s.Timeline()
-	history, historyErr := s.note(filepath.Join(walDir, segment{timeline: timeline}.historyFile()))
+	history, historyErr := s.readSmallFile(filepath.Join(walDir, walSegment{timeline: timeline}.historyFile()))
 	if err := cmp.Or(err, controlErr, timelineErr, historyErr); err != nil {
 		return err
 	}
 	forks, end := parseForks(history), parsePosition(fields["Latest checkpoint's REDO location"])
-	for number := uint64(parsePosition(from)) / segmentSize; number < uint64(end)/segmentSize; number++ { // the slot keeps the rest
-		g := segment{timeline, number}
+	for number := uint64(parsePosition(from)) / segmentSize; number < uint64(end)/segmentSize; number++ { // the replication slot keeps all later segments
+		g := walSegment{timeline, number}
 		for earlier, fork := range forks {
 			if number < uint64(fork)/segmentSize {
 				g.timeline = min(g.timeline, earlier)
@@ -116,7 +116,7 @@ func (s Server) checkRewound(ctx context.Context) error {
 	return nil
 }
 
-// shutDownCleanly recovers a crashed primary. pg_rewind could do that, but its checkpoint would delete the WAL that it needs next.
+// shutDownCleanly runs crash recovery on a former primary. pg_rewind could do that, but its checkpoint would delete WAL that it then needs.
 func (s Server) shutDownCleanly(ctx context.Context) error {
 	role, err := s.Role()
 	last, lastErr := s.LastCheckpoint(ctx)
@@ -126,7 +126,7 @@ func (s Server) shutDownCleanly(ctx context.Context) error {
 	return s.RunPrivately(ctx, Settings{"archive_mode": "off", "wal_keep_size": "1TB"}, func(context.Context) error { return nil })
 }
 
-// copyInto runs a program that fills fresh from the primary. It runs under the keeper, whose services reach other nodes through the proxy.
+// copyInto runs pg_basebackup or pg_rewind to fill fresh from the primary. It runs under the keeper, so that its traffic goes through the proxy.
 func (s Standby) copyInto(ctx context.Context, fresh Server, from engine.Source, program string, args ...string) error {
 	fresh.In.Spec.Grace = time.Second
 	in := fresh.Process()
@@ -146,7 +146,7 @@ func (s Standby) copyInto(ctx context.Context, fresh Server, from engine.Source,
 
 func (s Standby) awaitCopy(ctx context.Context, progress func(done, total int64)) error {
 	began := time.Now()
-	for advanced, most := began, int64(0); time.Since(advanced) < copyTimeout; wait.For(ctx, pollPause(began)) {
+	for advanced, most := began, int64(0); time.Since(advanced) < copyStallTimeout; wait.For(ctx, growingPollInterval(began)) {
 		r, launched, err := s.m.copies.Launched(ctx, s.In)
 		output, outputErr := s.m.copies.Output(ctx, s.In)
 		output = slices.DeleteFunc(output, func(line string) bool {
@@ -170,5 +170,5 @@ func (s Standby) awaitCopy(ctx context.Context, progress func(done, total int64)
 			return fmt.Errorf("%v: %s", r.Exit, strings.Join(output, "; "))
 		}
 	}
-	return fmt.Errorf("no progress for %v", copyTimeout)
+	return fmt.Errorf("no progress for %v", copyStallTimeout)
 }

@@ -17,16 +17,16 @@ import (
 	"github.com/isonomia-mesh/isonomia/model/state"
 )
 
-// The files in PGDATA that give it a Role.
+// The marker files in PGDATA that determine its Role.
 const (
 	standbySignal = "standby.signal"
 	promotingFile = "isonomia_promoting"
 )
 
-// demotedFile names the State from which on the data were a replica's.
+// demotedFile records the Raft epoch and index at which the data last became a replica's.
 const demotedFile = "demoted"
 
-// Role returns that of the data.
+// Role reports whether PGDATA is missing, or holds the data of a primary, a replica or an unfinished promotion.
 func (l Layout) Role() (engine.Role, error) {
 	for _, sign := range []struct {
 		file string
@@ -39,22 +39,22 @@ func (l Layout) Role() (engine.Role, error) {
 	return engine.NoData, nil
 }
 
-// Demote makes the stopped data a replica's. rule is from a State in which another node is the primary.
+// Demote turns a stopped primary's data into a replica's. rule must come from a State in which another node is the primary.
 func (s Server) Demote(rule state.CommitRule) error {
-	if err := s.noteDemotion(rule); err != nil {
+	if err := s.recordDemotion(rule); err != nil {
 		return err
 	}
 	return s.makeReplica()
 }
 
-func (s Server) noteDemotion(rule state.CommitRule) error {
+func (s Server) recordDemotion(rule state.CommitRule) error {
 	if err := s.MakeDirs(); err != nil {
 		return err
 	}
-	return s.WriteConf(demotedFile, fmt.Sprintf(ruleHeader, rule.Epoch, rule.Index))
+	return s.WriteConf(demotedFile, fmt.Sprintf(commitRuleHeaderFormat, rule.Epoch, rule.Index))
 }
 
-// makeReplica also drops the replication slots, which would keep WAL for clients that never come.
+// makeReplica writes standby.signal, and drops the replication slots, which would keep WAL for clients that never connect.
 func (s Server) makeReplica() error {
 	const slotsDir = "pg_replslot"
 	root, err := os.OpenRoot(s.Data())
@@ -65,7 +65,7 @@ func (s Server) makeReplica() error {
 	slots, err := fs.ReadDir(root.FS(), slotsDir)
 	for _, slot := range slots {
 		name := filepath.Join(slotsDir, slot.Name())
-		err = errors.Join(err, root.Rename(name, name+".tmp")) // PostgreSQL deletes those at its start
+		err = errors.Join(err, root.Rename(name, name+".tmp")) // PostgreSQL deletes slots named *.tmp when it starts
 	}
 	if err != nil {
 		return err
@@ -80,7 +80,7 @@ func (l Layout) removeDurably(name string) error {
 	return durable.SyncDir(l.Data())
 }
 
-// parsePosition reads the form 16/B374D848.
+// parsePosition parses a WAL position (LSN) such as 16/B374D848. It returns 0 for invalid text.
 func parsePosition(text string) engine.Position {
 	high, low, _ := strings.Cut(text, "/")
 	h, errHigh := strconv.ParseUint(high, 16, 32)
@@ -91,7 +91,7 @@ func parsePosition(text string) engine.Position {
 	return engine.Position(h<<32 | l)
 }
 
-// parseForks reads a timeline's history file. It returns where each earlier timeline was left.
+// parseForks parses a timeline history file, and returns the WAL position at which each earlier timeline ended.
 func parseForks(history string) map[uint32]engine.Position {
 	forks := map[uint32]engine.Position{}
 	for line := range strings.Lines(history) {
@@ -118,9 +118,9 @@ func (l Layout) walExtent() (timeline uint32, oldest engine.Position, err error)
 
 // Checkpoint is the last checkpoint of the data, or the last restartpoint of a standby.
 type Checkpoint struct {
-	Position engine.Position // at which its record begins
+	Position engine.Position // where the checkpoint's WAL record begins
 	Timeline uint32
-	Shutdown bool // it is the last record of a primary that was shut down
+	Shutdown bool // the checkpoint is the last record of a cleanly stopped primary
 }
 
 // controlFields returns the output of pg_controldata, by label.
@@ -138,7 +138,7 @@ func (s Server) controlFields(ctx context.Context) (map[string]string, error) {
 	return fields, err
 }
 
-// LastCheckpoint reads the control file.
+// LastCheckpoint reads the last checkpoint from PostgreSQL's control file.
 func (s Server) LastCheckpoint(ctx context.Context) (Checkpoint, error) {
 	fields, err := s.controlFields(ctx)
 	if err != nil {

@@ -7,9 +7,9 @@ import (
 	"github.com/isonomia-mesh/isonomia/internal/engine"
 )
 
-// Start runs the server as the primary, and waits until it answers. It needs no commit to be acknowledged.
+// Start runs the server as the primary, and waits until it answers. It commits nothing, so it does not wait for replicas.
 func (m *Module) Start(ctx context.Context, in activate.Instance) error {
-	if err := m.endOthers(ctx, in); err != nil {
+	if err := m.stopOtherInstances(ctx, in); err != nil {
 		return err
 	}
 	if err := m.Create(ctx, in); err != nil {
@@ -20,18 +20,18 @@ func (m *Module) Start(ctx context.Context, in activate.Instance) error {
 		return err
 	}
 	if err := s.MakeDirs(); err != nil {
-		return s.explainFull(err)
+		return s.explainDiskFull(err)
 	}
 	if err := m.Activate(in); err != nil {
-		return s.explainFull(err)
+		return s.explainDiskFull(err)
 	}
 	if err := m.beginPromotion(ctx, s); err != nil {
-		return s.explainFull(err)
+		return s.explainDiskFull(err)
 	}
 	if err := s.upgrade(ctx); err != nil {
-		return s.explainFull(err)
+		return s.explainDiskFull(err)
 	}
-	return s.explainFull(m.startPrimary(ctx, s))
+	return s.explainDiskFull(m.startPrimary(ctx, s))
 }
 
 func (m *Module) startPrimary(ctx context.Context, s Server) error {
@@ -49,14 +49,13 @@ func (m *Module) startPrimary(ctx context.Context, s Server) error {
 	if err := s.Launch(ctx, m.run, nil); err != nil {
 		return err
 	}
-	if resumed { // it may have read an older rule
+	if resumed { // a server that was already running may have an older commit rule
 		return s.AwaitReady(ctx, m.run, s.Reload)
 	}
 	return s.AwaitReady(ctx, m.run, s.Ping)
 }
 
-// endOthers ends the servers of the component's other instances.
-func (m *Module) endOthers(ctx context.Context, in activate.Instance) error {
+func (m *Module) stopOtherInstances(ctx context.Context, in activate.Instance) error {
 	all, err := m.Activated()
 	for _, other := range all {
 		if err == nil && other.StateDir == in.StateDir && other.ID != in.ID {
@@ -67,7 +66,7 @@ func (m *Module) endOthers(ctx context.Context, in activate.Instance) error {
 	return err
 }
 
-// Stop is a fast shutdown: it ends all sessions, and writes a checkpoint.
+// Stop performs PostgreSQL's fast shutdown, which ends all sessions and writes a checkpoint.
 func (m *Module) Stop(ctx context.Context, in activate.Instance) error {
 	if err := m.run.Stop(ctx, in); err != nil {
 		return err

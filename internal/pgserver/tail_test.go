@@ -89,7 +89,7 @@ func TestChainGrowsWithinASegment_Long(t *testing.T) {
 		return os.WriteFile(filepath.Join(dir, engine.TargetFile), later.At.AppendFormat(nil, time.RFC3339Nano), 0o600)
 	})
 	_, err = chain.rows(a, func(dir string) error {
-		return os.Truncate(filepath.Join(dir, walDir, segment{1, uint64(later.Tail) / segmentSize}.String()), int64(earlier.Tail%segmentSize))
+		return os.Truncate(filepath.Join(dir, walDir, walSegment{1, uint64(later.Tail) / segmentSize}.String()), int64(earlier.Tail%segmentSize))
 	})
 	a.refused(err, "before the end of the snapshot")
 

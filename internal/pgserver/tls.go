@@ -17,22 +17,21 @@ import (
 )
 
 const (
-	// certificateFile has a key and its self-signed certificate. Both stay on their node.
-	certificateFile  = "tls.pem"
-	certificateYears = 100
+	// certificateFile holds the server's private key and self-signed certificate. Neither leaves its node.
+	certificateFile          = "tls.pem"
+	certificateValidityYears = 100
 )
 
 func (s Server) requiresTLS() bool { return types.PostgreSQLTLS.In(s.In.Settings) == types.RequireTLS }
 
-// tlsSettings returns those that turn TLS on, if the server's port is public or the model requires that. A model that has its own
-// settings for TLS keeps them. all has the model's.
+// tlsSettings returns the settings that turn TLS on, if the port is public or the model requires TLS. It keeps the user's TLS settings in all.
 func (s Server) tlsSettings(all Settings) Settings {
 	ownFiles := all["ssl_cert_file"] != "" || all["ssl_key_file"] != ""
 	if !s.requiresTLS() {
 		if public := len(s.In.Spec.Ports) > len(s.In.Spec.Closed); !public || s.image != nil || ownFiles || all["ssl"] != "" {
 			return nil
 		}
-		if _, linked := s.library("libssl.so"); !linked { // it would not start
+		if _, linked := s.linkedLibrarySuffix("libssl.so"); !linked { // a server built without OpenSSL would not start with ssl on
 			return nil
 		}
 	}
@@ -42,14 +41,14 @@ func (s Server) tlsSettings(all Settings) Settings {
 	return Settings{"ssl": "on", "ssl_cert_file": s.Conf(certificateFile), "ssl_key_file": s.Conf(certificateFile)}
 }
 
-// prepareCertificate makes one if the settings name it, unless it is there and whole.
+// prepareCertificate creates a self-signed certificate if the settings refer to it and no valid one exists.
 func (s Server) prepareCertificate(all Settings) error {
 	path := s.Conf(certificateFile)
 	if all["ssl"] != "on" || all["ssl_key_file"] != path {
 		return nil
 	}
 	if _, err := tls.LoadX509KeyPair(path, path); err != nil {
-		text, err := selfSigned(s.In.Service)
+		text, err := newSelfSignedCertificate(s.In.Service)
 		if err == nil {
 			err = durable.WriteFile(path, text, 0o600)
 		}
@@ -63,7 +62,7 @@ func (s Server) prepareCertificate(all Settings) error {
 	return os.Chown(path, s.Owner.UID, s.Owner.GID)
 }
 
-func selfSigned(name string) ([]byte, error) {
+func newSelfSignedCertificate(name string) ([]byte, error) {
 	key, err := ecdsa.GenerateKey(elliptic.P256(), rand.Reader)
 	if err != nil {
 		return nil, err
@@ -73,7 +72,7 @@ func selfSigned(name string) ([]byte, error) {
 		return nil, err
 	}
 	now := time.Now()
-	template := &x509.Certificate{Subject: pkix.Name{CommonName: name}, NotBefore: now.AddDate(0, 0, -1), NotAfter: now.AddDate(certificateYears, 0, 0),
+	template := &x509.Certificate{Subject: pkix.Name{CommonName: name}, NotBefore: now.AddDate(0, 0, -1), NotAfter: now.AddDate(certificateValidityYears, 0, 0),
 		KeyUsage: x509.KeyUsageDigitalSignature, ExtKeyUsage: []x509.ExtKeyUsage{x509.ExtKeyUsageServerAuth}}
 	certificate, err := x509.CreateCertificate(rand.Reader, template, template, key.Public(), key)
 	return append(pem.EncodeToMemory(&pem.Block{Type: "CERTIFICATE", Bytes: certificate}), pem.EncodeToMemory(&pem.Block{Type: "PRIVATE KEY", Bytes: private})...), err

@@ -18,15 +18,15 @@ import (
 	"github.com/isonomia-mesh/isonomia/internal/pgserver/pglocal"
 )
 
-// readingSettings decide whether a server can start on its data and dump them. An older version may not know a model's other settings.
-var readingSettings = []string{"shared_preload_libraries", "max_connections", "max_locks_per_transaction", "max_prepared_transactions",
+// settingsNeededForDump are passed to the old server during an upgrade, so that it can start. It may not know the model's other settings.
+var settingsNeededForDump = []string{"shared_preload_libraries", "max_connections", "max_locks_per_transaction", "max_prepared_transactions",
 	"max_worker_processes", "max_wal_senders", "max_replication_slots", "wal_level"}
 
-// unlogged makes a load fast. Replace syncs the files afterwards.
-var unlogged = Settings{"fsync": "off", "full_page_writes": "off", "wal_level": "minimal", "max_wal_senders": "0", "archive_mode": "off", "max_wal_size": "256MB"}
+// fastLoadSettings give up durability to load a dump quickly. Replace syncs the files afterwards.
+var fastLoadSettings = Settings{"fsync": "off", "full_page_writes": "off", "wal_level": "minimal", "max_wal_senders": "0", "archive_mode": "off", "max_wal_size": "256MB"}
 
-// checkUpgrade returns an error if the data need an upgrade for which their own programs are missing. It lets newer data
-// pass, because a rollback replaces them before the start.
+// checkUpgrade returns an error if the data needs a major upgrade and the old version's programs are missing. Data from a newer version passes,
+// because a rollback replaces it before the start.
 func (s Server) checkUpgrade(ctx context.Context) error {
 	if major, _ := s.DataMajor(); s.In.Known && major != 0 && major < s.Major { // Start reports missing data
 		if _, err := s.WithMajor(ctx, major); err != nil {
@@ -36,7 +36,7 @@ func (s Server) checkUpgrade(ctx context.Context) error {
 	return nil
 }
 
-// upgrade converts data of an older major version by dump. They are replaced only once the new ones are complete.
+// upgrade converts data of an older major version by dump and restore. The old data is replaced only once the new data is complete.
 func (s Server) upgrade(ctx context.Context) error {
 	major, err := s.DataMajor()
 	if err != nil || major == s.Major {
@@ -45,20 +45,20 @@ func (s Server) upgrade(ctx context.Context) error {
 	if major > s.Major {
 		return fmt.Errorf("the data of %s is from PostgreSQL %d, which version %d cannot read: set version = %[2]d, or restore a snapshot from before the upgrade", s.In.Service, major, s.Major)
 	}
-	return s.convert(ctx, major)
+	return s.upgradeByDump(ctx, major)
 }
 
-func (s Server) convert(ctx context.Context, major int) error {
+func (s Server) upgradeByDump(ctx context.Context, major int) error {
 	old, err := s.WithMajor(ctx, major)
 	if err == nil {
 		old.In.Settings = maps.Clone(s.In.Settings)
-		maps.DeleteFunc(old.In.Settings, func(name, _ string) bool { return !slices.Contains(readingSettings, name) })
+		maps.DeleteFunc(old.In.Settings, func(name, _ string) bool { return !slices.Contains(settingsNeededForDump, name) })
 		err = s.Replace(func(fresh Server) error {
 			if err := fresh.initdb(ctx); err != nil {
 				return err
 			}
-			return old.RunPrivately(ctx, Settings{"archive_mode": "always"}, func(ctx context.Context) error { // a failure leaves no gap in its chain
-				return fresh.RunPrivately(ctx, unlogged, conversion{from: s, to: fresh}.run)
+			return old.RunPrivately(ctx, Settings{"archive_mode": "always"}, func(ctx context.Context) error { // keep archiving, so that a failed upgrade leaves no gap in the WAL chain
+				return fresh.RunPrivately(ctx, fastLoadSettings, majorUpgrade{from: s, to: fresh}.run)
 			})
 		})
 	}
@@ -68,10 +68,10 @@ func (s Server) convert(ctx context.Context, major int) error {
 	return nil
 }
 
-// conversion copies one running server into another. Both have the client programs of the newer version.
-type conversion struct{ from, to Server }
+// majorUpgrade copies all roles and databases from one running server into another. Both use the newer version's client programs.
+type majorUpgrade struct{ from, to Server }
 
-func (c conversion) run(ctx context.Context) error {
+func (c majorUpgrade) run(ctx context.Context) error {
 	if prepared, err := c.from.Ask(ctx, "SELECT gid FROM pg_prepared_xacts LIMIT 1"); err != nil {
 		return err
 	} else if len(prepared) > 0 {
@@ -80,7 +80,7 @@ func (c conversion) run(ctx context.Context) error {
 	if err := c.copyRoles(ctx); err != nil {
 		return fmt.Errorf("copy the roles: %w", err)
 	}
-	// An interrupted DROP DATABASE leaves the limit -2.
+	// Skip databases with datconnlimit -2, which an interrupted DROP DATABASE leaves behind.
 	databases, err := c.from.Ask(ctx, `SELECT datname, datallowconn, pg_size_pretty(pg_database_size(oid)) FROM pg_database
 		WHERE datname <> 'template0' AND datconnlimit <> -2 ORDER BY oid`)
 	for i, d := range databases {
@@ -92,7 +92,7 @@ func (c conversion) run(ctx context.Context) error {
 	return err
 }
 
-func (c conversion) copyRoles(ctx context.Context) error {
+func (c majorUpgrade) copyRoles(ctx context.Context) error {
 	var roles strings.Builder
 	dump := c.from.Command("pg_dumpall", "--roles-only")
 	dump.Stdout = &roles
@@ -104,8 +104,8 @@ func (c conversion) copyRoles(ctx context.Context) error {
 	return runner.Run(ctx, load)
 }
 
-// copyDatabase copies a database with its settings, which include Isonomia's marks. A stopped one is opened only for that.
-func (c conversion) copyDatabase(ctx context.Context, name string, open bool) (err error) {
+// copyDatabase copies a database with its settings, which include Isonomia's markers. A stopped database accepts connections only meanwhile.
+func (c majorUpgrade) copyDatabase(ctx context.Context, name string, open bool) (err error) {
 	admit := func(s Server, yes bool) error {
 		_, err := s.Ask(ctx, fmt.Sprintf("ALTER DATABASE %s ALLOW_CONNECTIONS %v", pq.QuoteIdentifier(name), yes))
 		return err
@@ -122,7 +122,7 @@ func (c conversion) copyDatabase(ctx context.Context, name string, open bool) (e
 	}
 	dump := c.from.Command("pg_dump", "--format=custom", "--compress=0", "--create")
 	dump.Env = append(dump.Env, "PGDATABASE="+name)
-	if err := pipe(ctx, dump, c.to.Command("pg_restore", "--create", "--clean", "--if-exists", "--no-tablespaces", "--exit-on-error", "--dbname="+through)); err != nil {
+	if err := runPipeline(ctx, dump, c.to.Command("pg_restore", "--create", "--clean", "--if-exists", "--no-tablespaces", "--exit-on-error", "--dbname="+through)); err != nil {
 		return err
 	}
 	want, err := c.from.countRows(ctx, name)
@@ -138,11 +138,10 @@ func (c conversion) copyDatabase(ctx context.Context, name string, open bool) (e
 		return err
 	}
 	defer session.Close()
-	return session.Exec(ctx, "ANALYZE") // a dump has no statistics
+	return session.Exec(ctx, "ANALYZE") // a dump contains no planner statistics
 }
 
-// pipe runs two programs, and feeds the output of the first to the second.
-func pipe(ctx context.Context, first, second runner.Command) error {
+func runPipeline(ctx context.Context, first, second runner.Command) error {
 	r, w, err := os.Pipe()
 	if err != nil {
 		return err

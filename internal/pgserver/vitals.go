@@ -12,22 +12,22 @@ import (
 )
 
 const (
-	vitalsTimeout = 2 * time.Second // for a session; one that takes longer waits for a lock or for its turn
-	greetTimeout  = 7 * time.Second
+	vitalsTimeout       = 2 * time.Second // for opening a session; a slower one is assumed to be waiting for a lock or its turn
+	connectProbeTimeout = 7 * time.Second
 )
 
-// lostDatabases names those that would refuse every session for lack of their files. A session in each would cost too much.
-const lostDatabases = `(SELECT coalesce(string_agg(datname, ', '), '') FROM pg_database WHERE datallowconn AND datconnlimit <> -2
+// lostDatabasesSQL lists the databases whose essential files are missing, so that they refuse all sessions. Connecting to each would cost too much.
+const lostDatabasesSQL = `(SELECT coalesce(string_agg(datname, ', '), '') FROM pg_database WHERE datallowconn AND datconnlimit <> -2
 	AND dattablespace = (SELECT oid FROM pg_tablespace WHERE spcname = 'pg_default') AND EXISTS (SELECT FROM unnest('{PG_VERSION,pg_filenode.map}'::text[]) file
 		WHERE coalesce((pg_stat_file(format('base/%s/%s', oid, file), true)).size, 0) = 0))`
 
-func filesLost(databases string) error {
+func databaseFilesLostError(databases string) error {
 	return fmt.Errorf("the PostgreSQL server has lost the files of %.200s", databases)
 }
 
 // Vitals implements engine.Member. It writes no WAL.
 func (l Layout) Vitals(ctx context.Context) state.Vitals {
-	pid, status := l.postmaster()
+	pid, status := l.postmasterStatus()
 	recovery := func() state.Vitals {
 		return state.Vitals{Recovers: true, Stall: "its recovery does not advance", Progress: recoveryProgress(pid)}
 	}
@@ -37,33 +37,33 @@ func (l Layout) Vitals(ctx context.Context) state.Vitals {
 	brief, cancel := context.WithTimeout(ctx, vitalsTimeout)
 	defer cancel()
 	rows, err := l.Ask(brief, `SELECT pg_current_wal_flush_lsn(),
-		EXISTS (SELECT FROM pg_stat_activity WHERE wait_event_type IN ('IO', 'LWLock') AND wait_event ~* '^wal(init)?(sync|write)$'), `+lostDatabases)
+		EXISTS (SELECT FROM pg_stat_activity WHERE wait_event_type IN ('IO', 'LWLock') AND wait_event ~* '^wal(init)?(sync|write)$'), `+lostDatabasesSQL)
 	switch {
 	case err == nil && rows[0][2] != "":
-		return state.Vitals{Fault: filesLost(rows[0][2]).Error()}
+		return state.Vitals{Fault: databaseFilesLostError(rows[0][2]).Error()}
 	case err == nil && rows[0][1] == "true":
 		return state.Vitals{Stall: "its disk does not accept writes to the WAL", Progress: rows[0][0]}
-	case err == nil || isForLoad(err) && brief.Err() == nil:
+	case err == nil || isOverloadError(err) && brief.Err() == nil:
 		return state.Vitals{}
 	case brief.Err() == nil && errors.Is(err, pglocal.ErrNotRunning):
 		return state.Vitals{Fault: "its server does not run"}
-	case brief.Err() == nil && strings.Contains(recoveryProgress(pid), ": startup"): // after the crash of one of its processes
+	case brief.Err() == nil && strings.Contains(recoveryProgress(pid), ": startup"): // the server is recovering after one of its processes crashed
 		return recovery()
 	case brief.Err() == nil:
 		return state.Vitals{Fault: "its server refuses sessions: " + err.Error()}
-	case l.greets(ctx, greetTimeout) || l.greets(ctx, time.Second): // the whole machine may have been paused during the first try
+	case l.acceptsConnection(ctx, connectProbeTimeout) || l.acceptsConnection(ctx, time.Second): // try twice, because the whole machine may have been paused during the first try
 		return state.Vitals{}
 	}
 	return state.Vitals{Stall: "its server accepts no connections"}
 }
 
-func (l Layout) greets(ctx context.Context, within time.Duration) bool {
+func (l Layout) acceptsConnection(ctx context.Context, within time.Duration) bool {
 	ctx, cancel := context.WithTimeout(ctx, within)
 	defer cancel()
 	return pglocal.Greet(ctx, l.Sockets()) == nil
 }
 
-// isForLoad reports whether a server has refused a session because it has too many.
-func isForLoad(err error) bool {
+// isOverloadError reports whether a server refused a session because it has too many connections or processes.
+func isOverloadError(err error) bool {
 	return pglocal.IsBusy(err) || strings.Contains(err.Error(), "could not fork")
 }

@@ -17,25 +17,25 @@ import (
 	"github.com/isonomia-mesh/isonomia/model/state"
 )
 
-// Where WAL ends is known only by reading it as a recovery would. pg_waldump does that, but it does not tell the place,
-// and some distributions ship it apart from the server.
+// This file finds the end of the WAL by reading it as a recovery would. pg_waldump does the same, but does not print the position, and some
+// distributions package it separately.
 
-// The formats of PostgreSQL 11 and newer, on machines with 64 bits.
+// Offsets, sizes and flags of pg_control and the WAL format, for PostgreSQL 11 and newer on 64-bit machines.
 const (
-	controlFile                                                = "global/pg_control"
-	controlState, controlCheckpoint, controlTimeline, shutDown = 16, 32, 48, 1
+	controlFile                                                                              = "global/pg_control"
+	controlStateOffset, controlCheckpointOffset, controlTimelineOffset, controlStateShutDown = 16, 32, 48, 1
 
-	pageSize, pageHeader, longPageHeader = 8192, 24, 40
-	continuesRecord, overwritesRecord    = 1, 8 // flags of a page
+	pageSize, pageHeaderSize, longPageHeaderSize = 8192, 24, 40
+	flagContinuesRecord, flagOverwritesRecord    = 1, 8 // flags in a page header
 
-	recordHeader, recordSum, recordAlignment = 24, 20, 8
-	switchRecord                             = 0x40 // its info, with resource manager 0
+	recordHeaderSize, recordChecksumOffset, recordAlignment = 24, 20, 8
+	segmentSwitchRecordInfo                                 = 0x40 // info byte of a segment switch record, whose resource manager is 0
 )
 
 var (
-	native     = binary.NativeEndian
-	castagnoli = crc32.MakeTable(crc32.Castagnoli)
-	errWALEnds = errors.New("the WAL ends")
+	nativeEndian = binary.NativeEndian
+	castagnoli   = crc32.MakeTable(crc32.Castagnoli)
+	errEndOfWAL  = errors.New("the WAL ends")
 )
 
 // Inspect implements engine.Member.
@@ -50,20 +50,20 @@ func (l Layout) Inspect(ctx context.Context) (c state.ServerCopy, err error) {
 	if err != nil {
 		return c, err
 	}
-	control, err := l.readData(controlFile, maxNote)
+	control, err := l.readData(controlFile, maxSmallFileBytes)
 	if err != nil {
 		return c, err
 	}
-	if len(control) < controlTimeline+4 {
+	if len(control) < controlTimelineOffset+4 {
 		return c, fmt.Errorf("%s in %s is damaged", controlFile, l.Data())
 	}
-	c.Standby, c.Clean = role == engine.Replica, native.Uint32(control[controlState:]) == shutDown
-	checkpoint := native.Uint64(control[controlCheckpoint:])
-	w := &walReader{layout: l, end: checkpoint, timeline: native.Uint32(control[controlTimeline:])}
+	c.Standby, c.Clean = role == engine.Replica, nativeEndian.Uint32(control[controlStateOffset:]) == controlStateShutDown
+	checkpoint := nativeEndian.Uint64(control[controlCheckpointOffset:])
+	w := &walReader{layout: l, end: checkpoint, timeline: nativeEndian.Uint32(control[controlTimelineOffset:])}
 	if c.Standby {
 		brief, cancel := context.WithTimeout(ctx, vitalsTimeout)
-		replay, _ := l.Replay(brief) // it only saves reading what has been replayed
-		c.LastCommit = l.lastCommit(brief)
+		replay, _ := l.Replay(brief) // an error is harmless: this only avoids reading WAL that was already replayed
+		c.LastCommit = l.lastReplayedCommitTime(brief)
 		cancel()
 		w.end = max(w.end, uint64(replay.Position))
 	}
@@ -76,22 +76,22 @@ func (l Layout) Inspect(ctx context.Context) (c state.ServerCopy, err error) {
 	return c, nil
 }
 
-// walReader follows the records in pg_wal, onto later timelines where there are any.
+// walReader reads the records in pg_wal in order, and follows switches to later timelines.
 type walReader struct {
 	layout   Layout
-	end      uint64 // of the last whole record
-	timeline uint32 // of that record
-	previous uint64 // where it begins; 0 before the first
+	end      uint64 // position after the last complete record
+	timeline uint32 // timeline of the last complete record
+	previous uint64 // start of the last complete record; 0 before the first
 
-	timelines map[uint64]uint32 // the newest that has each segment
+	timelines map[uint64]uint32 // the newest timeline that has each segment, by segment number
 	file      io.Closer
 	pages     *bufio.Reader
-	in        segment // of file
-	at        uint64  // the position of the next byte
+	in        walSegment // the segment that file contains
+	at        uint64     // WAL position of the next byte
 	page      [pageSize]byte
 }
 
-// readToEnd fails only if a file cannot be read.
+// readToEnd reads records until the valid WAL ends. It fails only if a file cannot be read.
 func (w *walReader) readToEnd(ctx context.Context) error {
 	entries, err := os.ReadDir(filepath.Join(w.layout.Data(), walDir))
 	w.timelines = map[uint64]uint32{}
@@ -107,7 +107,7 @@ func (w *walReader) readToEnd(ctx context.Context) error {
 			err = w.readRecord()
 		}
 	}
-	if errors.Is(err, errWALEnds) {
+	if errors.Is(err, errEndOfWAL) {
 		return nil
 	}
 	return err
@@ -120,40 +120,40 @@ func (w *walReader) close() {
 	w.file = nil
 }
 
-// readRecord advances end if the record at the reader's position is whole.
+// readRecord reads the next WAL record, and advances w.end if the record is complete and its checksum is correct.
 func (w *walReader) readRecord() error {
-	var header [recordHeader]byte
+	var header [recordHeaderSize]byte
 	var begins uint64
 	var sum uint32
-	for have, length := uint64(0), uint64(recordHeader); have < length; {
-		flags, err := w.turnPage()
-		switch continues := flags&continuesRecord != 0; {
+	for have, length := uint64(0), uint64(recordHeaderSize); have < length; {
+		flags, err := w.loadPage()
+		switch continues := flags&flagContinuesRecord != 0; {
 		case err != nil:
 			return err
-		case have > 0 && flags&overwritesRecord != 0: // a crash has cut the record off, and the server has gone on here
+		case have > 0 && flags&flagOverwritesRecord != 0: // a crash cut the record off, and the server continued writing here
 			return nil
 		case w.at%pageSize == w.headerSize() && continues != (have > 0):
-			return errWALEnds
+			return errEndOfWAL
 		case have == 0:
 			begins = w.at
 		}
 		rest := w.page[w.at%pageSize:]
 		part := rest[:min(uint64(len(rest)), length-have)]
-		if have < recordHeader {
+		if have < recordHeaderSize {
 			copy(header[have:], part)
 		} else {
 			sum = crc32.Update(sum, castagnoli, part)
 		}
-		if have, w.at = have+uint64(len(part)), w.at+uint64(len(part)); have == recordHeader {
-			length = uint64(native.Uint32(header[:]))
+		if have, w.at = have+uint64(len(part)), w.at+uint64(len(part)); have == recordHeaderSize {
+			length = uint64(nativeEndian.Uint32(header[:]))
 		}
 	}
-	linked := w.previous == 0 || native.Uint64(header[8:]) == w.previous
-	if native.Uint32(header[:]) < recordHeader || !linked || crc32.Update(sum, castagnoli, header[:recordSum]) != native.Uint32(header[recordSum:]) {
-		return errWALEnds
+	linked := w.previous == 0 || nativeEndian.Uint64(header[8:]) == w.previous
+	if nativeEndian.Uint32(header[:]) < recordHeaderSize || !linked || crc32.Update(sum, castagnoli, header[:recordChecksumOffset]) != nativeEndian.Uint32(header[recordChecksumOffset:]) {
+		return errEndOfWAL
 	}
 	boundary := uint64(recordAlignment)
-	if info, manager := header[16], header[17]; manager == 0 && info&0xF0 == switchRecord {
+	if info, manager := header[16], header[17]; manager == 0 && info&0xF0 == segmentSwitchRecordInfo {
 		boundary = segmentSize
 	}
 	w.at = (w.at + boundary - 1) / boundary * boundary
@@ -163,46 +163,46 @@ func (w *walReader) readRecord() error {
 
 func (w *walReader) headerSize() uint64 {
 	if w.at%segmentSize < pageSize {
-		return longPageHeader
+		return longPageHeaderSize
 	}
-	return pageHeader
+	return pageHeaderSize
 }
 
-// turnPage has page hold the reader's position, which it moves past a page's header. It returns the flags of a page that begins there.
-func (w *walReader) turnPage() (flags uint16, err error) {
+// loadPage loads the WAL page at the reader's position, and skips its header. It returns the page's flags if the position is at its start.
+func (w *walReader) loadPage() (flags uint16, err error) {
 	address := w.at / pageSize * pageSize
 	if w.file == nil || w.in.number != w.at/segmentSize {
-		err = w.open(address)
+		err = w.openSegmentAt(address)
 	} else if w.at != address {
-		return w.flagsAtStart(), nil
+		return w.pageFlagsIfAtStart(), nil
 	}
 	if err == nil {
 		_, err = io.ReadFull(w.pages, w.page[:])
 	}
 	switch {
 	case errors.Is(err, fs.ErrNotExist), errors.Is(err, io.EOF), errors.Is(err, io.ErrUnexpectedEOF):
-		return 0, errWALEnds
+		return 0, errEndOfWAL
 	case err != nil:
 		return 0, err
-	case native.Uint64(w.page[8:]) != address: // empty, or left from the file's former use
-		return 0, errWALEnds
+	case nativeEndian.Uint64(w.page[8:]) != address: // the page is empty, or left over from before the file was recycled
+		return 0, errEndOfWAL
 	}
 	w.at = max(w.at, address+w.headerSize())
-	return w.flagsAtStart(), nil
+	return w.pageFlagsIfAtStart(), nil
 }
 
-func (w *walReader) flagsAtStart() uint16 {
+func (w *walReader) pageFlagsIfAtStart() uint16 {
 	if w.at%pageSize != w.headerSize() {
 		return 0
 	}
-	return native.Uint16(w.page[2:])
+	return nativeEndian.Uint16(w.page[2:])
 }
 
-func (w *walReader) open(address uint64) error {
+func (w *walReader) openSegmentAt(address uint64) error {
 	w.close()
 	number := address / segmentSize
-	if w.in = (segment{w.timelines[number], number}); w.in.timeline < w.timeline {
-		return errWALEnds
+	if w.in = (walSegment{w.timelines[number], number}); w.in.timeline < w.timeline {
+		return errEndOfWAL
 	}
 	f, err := w.layout.openData(path.Join(walDir, w.in.String()), segmentSize)
 	if err != nil {

@@ -37,10 +37,10 @@ func TestInspectFindsTheEndOfTheWAL_Long(t *testing.T) {
 		}
 	}
 
-	pid, _ := r.layout().postmaster()
+	pid, _ := r.layout().postmasterStatus()
 	r.must(syscall.Kill(pid, syscall.SIGQUIT), r.Stop(t.Context(), r.in))
 	hole := before + pageSize
-	f, err := os.OpenFile(filepath.Join(r.layout().Data(), walDir, segment{1, hole / segmentSize}.String()), os.O_WRONLY, 0)
+	f, err := os.OpenFile(filepath.Join(r.layout().Data(), walDir, walSegment{1, hole / segmentSize}.String()), os.O_WRONLY, 0)
 	r.must(err)
 	_, err = f.WriteAt([]byte("a bad block"), int64(hole%segmentSize))
 	r.must(err, f.Close())
@@ -52,24 +52,24 @@ func TestInspectFindsTheEndOfTheWAL_Long(t *testing.T) {
 	s, err := Open(t.Context(), r.in)
 	r.must(err, s.Branch(1), r.start())
 	r.want("postgres", "SELECT count(*) FROM public.t", "0")
-	history, err := r.layout().note(walDir + "/00000002.history")
+	history, err := r.layout().readSmallFile(walDir + "/00000002.history")
 	r.must(err, r.Stop(t.Context(), r.in))
-	if c, fork := inspect(), uint64(parseForks(history)[1]); fork != crashed.End || c.Timeline != 2 || !c.Clean || fmt.Sprint(r.layout().unchecked()) != "[1]" {
-		t.Errorf("the server left the timeline at %d, not at %d; then %+v, unchecked %v", fork, crashed.End, c, r.layout().unchecked())
+	if c, fork := inspect(), uint64(parseForks(history)[1]); fork != crashed.End || c.Timeline != 2 || !c.Clean || fmt.Sprint(r.layout().uncheckedTimelines()) != "[1]" {
+		t.Errorf("the server left the timeline at %d, not at %d; then %+v, unchecked %v", fork, crashed.End, c, r.layout().uncheckedTimelines())
 	}
 }
 
 func FuzzWALEnd(f *testing.F) {
 	f.Add([]byte("\x18\x00\x00\x00"), uint16(0))
-	f.Add([]byte("\xff\xff\xff\xff"), uint16(continuesRecord|overwritesRecord))
+	f.Add([]byte("\xff\xff\xff\xff"), uint16(flagContinuesRecord|flagOverwritesRecord))
 	f.Fuzz(func(t *testing.T, records []byte, flags uint16) {
 		l, wal := Layout(t.TempDir()), make([]byte, 2*pageSize)
-		copy(wal[longPageHeader:], records)
-		native.PutUint64(wal[8:], segmentSize)
-		native.PutUint64(wal[pageSize+8:], segmentSize+pageSize)
-		native.PutUint16(wal[pageSize+2:], flags)
+		copy(wal[longPageHeaderSize:], records)
+		nativeEndian.PutUint64(wal[8:], segmentSize)
+		nativeEndian.PutUint64(wal[pageSize+8:], segmentSize+pageSize)
+		nativeEndian.PutUint16(wal[pageSize+2:], flags)
 		dir := filepath.Join(l.Data(), walDir)
-		if os.MkdirAll(dir, 0o700) != nil || os.WriteFile(filepath.Join(dir, segment{1, 1}.String()), wal, 0o600) != nil {
+		if os.MkdirAll(dir, 0o700) != nil || os.WriteFile(filepath.Join(dir, walSegment{1, 1}.String()), wal, 0o600) != nil {
 			t.Fatal("the segment cannot be written")
 		}
 		w := &walReader{layout: l, end: segmentSize, timeline: 1}

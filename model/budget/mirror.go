@@ -1,34 +1,34 @@
 package budget
 
 const (
-	// leastMirrorRoom is what programs may write while a mirror grows.
-	leastMirrorRoom = 512 << 20
-	leastMirror     = 1 << 30
-	// MirrorStep is the unit of a mirror's size.
+	// minMirrorFreeBytes is the free space that programs can still write to while a mirror is being enlarged.
+	minMirrorFreeBytes = 512 << 20
+	minMirrorSizeBytes = 1 << 30
+	// MirrorStep is the granularity of a mirrored disk's size, in bytes.
 	MirrorStep = 64 << 20
-	// AmpleMirrorRoom is what a mirror keeps free if its nodes can spare it. Programs ask for free space before they write.
+	// AmpleMirrorRoom is the free space that a mirrored disk keeps if its nodes can spare it. Some programs check for free space first.
 	AmpleMirrorRoom = 4 << 30
 )
 
-// MirrorRoom returns the free bytes below which a mirror grows.
-func MirrorRoom(used int64) int64 { return max(leastMirrorRoom, used/5) }
+// MirrorRoom returns the free space, in bytes, below which a mirrored disk is enlarged.
+func MirrorRoom(used int64) int64 { return max(minMirrorFreeBytes, used/5) }
 
-// MirrorSize returns the size to which it then grows.
+// MirrorSize returns the size to which a mirrored disk is enlarged, given the bytes in use.
 func MirrorSize(used int64) int64 {
-	size := max(leastMirror, used+2*MirrorRoom(used))
+	size := max(minMirrorSizeBytes, used+2*MirrorRoom(used))
 	return size / MirrorStep * MirrorStep
 }
 
-// MirrorSizeWith is MirrorSize for a mirror on which at least so many bytes must be free.
+// MirrorSizeWith is like MirrorSize, but leaves at least the given number of bytes free.
 func MirrorSizeWith(used, free int64) int64 {
 	if free == 0 {
 		return MirrorSize(used)
 	}
-	return max(MirrorSize(used), (used+free+leastMirrorRoom)/MirrorStep*MirrorStep)
+	return max(MirrorSize(used), (used+free+minMirrorFreeBytes)/MirrorStep*MirrorStep)
 }
 
-// SpareMirrorRoom returns how many bytes a mirror that has so many free now should have free, if it lies on these disks.
-// A mirror never shrinks, so it takes at most a third of what it shares with the other users of a disk.
+// SpareMirrorRoom returns how much free space a mirror should have, given its current free space and the disks that store it. A mirror never shrinks,
+// so it takes at most a third of the space that it shares with the other users of a disk.
 func SpareMirrorRoom(free int64, disks ...Disk) int64 {
 	room := int64(AmpleMirrorRoom)
 	for _, d := range disks {
@@ -40,12 +40,12 @@ func SpareMirrorRoom(free int64, disks ...Disk) int64 {
 // GrowthReason says why a mirror should grow.
 type GrowthReason int
 
-// Reasons, the most urgent last. Only ForData takes a part of what is wanted, because a mirror never gives room back.
+// Values of GrowthReason, from least to most urgent. Only ForData accepts a partial growth, because a mirror never gives space back.
 const (
 	NoGrowth   GrowthReason = iota
-	ForSpare                // the nodes can spare it
-	ForSetting              // the model asks for more free room
-	ForData                 // the disk is about to be full
+	ForSpare                // the nodes have space to spare
+	ForSetting              // the model asks for more free space
+	ForData                 // the mirrored disk is almost full
 )
 
 // Growth says by how many bytes a mirror should grow, and why.
@@ -54,7 +54,7 @@ type Growth struct {
 	Wanted int64
 }
 
-// MirrorGrowth decides on the growth of a mirror. asked is the free room that its model wants; without that, it keeps spare bytes free.
+// MirrorGrowth decides whether and how much to enlarge a mirror. asked is the free space that the model requests; if it is 0, the target is spare.
 func MirrorGrowth(used, free, asked, spare int64) Growth {
 	switch {
 	case free < MirrorRoom(used):

@@ -2,65 +2,65 @@ package budget
 
 import "time"
 
-// LongestPause is how long any snapshot may freeze programs, because their clients wait.
+// LongestPause is the longest time for which a snapshot may freeze a service's processes, whose clients wait meanwhile.
 const LongestPause = 20 * time.Second
 
-// Allowance is what a snapshot may cost.
+// Allowance limits how long a snapshot may pause a service or delay an update.
 type Allowance struct {
-	Pause time.Duration // of the programs that write the data
-	Delay time.Duration // of the update that waits for the snapshot; 0 means any
-	// Required says that a person has asked for the snapshot, or that data would be lost without it.
+	Pause time.Duration // longest freeze of the processes that write the data
+	Delay time.Duration // longest delay of the update that waits for the snapshot; 0 means no limit
+	// Required is set if a user asked for the snapshot, or if data would be lost without it.
 	Required bool
 }
 
-// RequiredSnapshot is the Allowance of a snapshot whose failure is an error.
+// RequiredSnapshot returns the time limits for a snapshot whose failure is an error.
 func RequiredSnapshot() Allowance { return Allowance{Pause: LongestPause, Required: true} }
 
-// DefaultCopy is the Allowance of the hourly snapshot for a second copy.
+// DefaultCopy returns the time limits for the hourly snapshot that is stored on a second node.
 func DefaultCopy() Allowance { return Allowance{Pause: LongestPause} }
 
-// BeforeNewProgram is the Allowance of the automatic snapshot before a new image or package, which may migrate the data.
+// BeforeNewProgram returns the time limits for the automatic snapshot before a new image or package, which may migrate the data.
 func BeforeNewProgram() Allowance { return Allowance{Pause: LongestPause, Delay: 15 * time.Minute} }
 
-// BeforeOtherChange is the Allowance of the automatic snapshot before any other change, and before a rollback.
+// BeforeOtherChange returns the time limits for the automatic snapshot before a rollback, or before an update that keeps the image or package.
 func BeforeOtherChange() Allowance { return Allowance{Pause: time.Second, Delay: 10 * time.Second} }
 
-// Forecast is what the next snapshot of some data is expected to cost.
+// Forecast estimates the time and disk space that the next snapshot of a service's data will take.
 type Forecast struct {
-	Entries int64 // files and directories
-	Bytes   int64 // of all files
-	// Partial says that the node has not looked at all files. The figures are then lower bounds.
+	Entries int64 // number of files and directories
+	Bytes   int64 // total size of all files
+	// Partial is set if the node has not scanned all files. The figures are then lower bounds.
 	Partial bool
 
-	Walk      time.Duration // the part of the pause in which all entries are looked at
-	BusyBytes int64         // of the files that are read in the pause
-	BusyRead  time.Duration // the part of the pause in which they are read
+	Walk      time.Duration // the part of the pause spent scanning all entries
+	BusyBytes int64         // size of the files that must be read while the service is paused
+	BusyRead  time.Duration // the part of the pause spent reading BusyBytes
 
-	NewBytes int64         // of the files that have changed since the last snapshot
-	Copy     time.Duration // for which those are copied before the pause
+	NewBytes int64         // size of the files that have changed since the last snapshot
+	Copy     time.Duration // time to copy NewBytes, before the pause begins
 
-	Growth int64 // bytes by which the store grows
-	Lack   int64 // bytes of those that the disk cannot spare, if no remote takes them
+	Growth int64 // bytes by which the snapshot store grows
+	Lack   int64 // bytes of Growth that do not fit on the disk, if no backup remote can take them
 }
 
-// Data up to this size get their snapshot however slow the machine is just now.
+// Data up to this size is always snapshotted, however slow the machine currently is.
 const (
-	smallEntries = 5000
-	smallBytes   = 64 << 20
+	smallDataMaxFiles = 5000
+	smallDataMaxBytes = 64 << 20
 )
 
-// IsSmall reports whether the data are so few that only a stalled machine would need long for them.
+// IsSmall reports whether there is so little data that only a stalled machine would take long to snapshot it.
 func (f Forecast) IsSmall() bool {
-	return !f.Partial && f.Entries <= smallEntries && f.Bytes <= smallBytes
+	return !f.Partial && f.Entries <= smallDataMaxFiles && f.Bytes <= smallDataMaxBytes
 }
 
-// Pause returns for how long the writers are expected to stand still.
+// Pause returns how long the processes that write the data are expected to be frozen.
 func (f Forecast) Pause() time.Duration { return f.Walk + f.BusyRead }
 
-// Obstacle is why a snapshot is not begun.
+// Obstacle is the reason why a snapshot is not started.
 type Obstacle int
 
-// The obstacles.
+// Values of Obstacle.
 const (
 	NoObstacle Obstacle = iota
 	NoRoom
@@ -68,8 +68,8 @@ const (
 	LongDelay
 )
 
-// Obstacle returns what keeps a snapshot from being begun. A required one is tried unless its freeze is sure to fail,
-// for a forecast may be wrong.
+// Obstacle returns why the forecast snapshot should not be started. Forecasts can be wrong, so a required snapshot is tried unless its pause is far
+// over the limit.
 func (a Allowance) Obstacle(f Forecast) Obstacle {
 	switch {
 	case f.Lack > 0 && !a.Required:
@@ -84,7 +84,7 @@ func (a Allowance) Obstacle(f Forecast) Obstacle {
 	return NoObstacle
 }
 
-// RefusedPause returns the expected pause beyond which a snapshot is not begun.
+// RefusedPause returns the expected pause above which a snapshot is not started.
 func (a Allowance) RefusedPause() time.Duration {
 	if a.Required {
 		return a.Pause * 3 / 2
@@ -92,7 +92,7 @@ func (a Allowance) RefusedPause() time.Duration {
 	return a.Pause
 }
 
-// PauseLimit returns after how long a pause is broken off, because its forecast was wrong.
+// PauseLimit returns the time after which a running pause is aborted, in case the forecast was wrong.
 func (a Allowance) PauseLimit(f Forecast) time.Duration {
 	if f.IsSmall() {
 		return LongestPause
@@ -100,7 +100,7 @@ func (a Allowance) PauseLimit(f Forecast) time.Duration {
 	return min(2*a.Pause, LongestPause)
 }
 
-// DelayLimit returns after how long the copy before the pause is broken off; 0 means never.
+// DelayLimit returns the time after which the copying that precedes the pause is aborted. 0 means no limit.
 func (a Allowance) DelayLimit() time.Duration {
 	if a.Delay == 0 {
 		return 0

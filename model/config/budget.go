@@ -7,61 +7,61 @@ import (
 	"github.com/isonomia-mesh/isonomia/model/config/internal/eval"
 )
 
-// Budget bounds the work of all expressions of one plan together. The zero value is ready for use.
+// Budget limits the total evaluation work of all expressions in one plan. The zero value is ready for use.
 type Budget = eval.Budget
 
-const limitHint = "The model computes too much. Write the result into a local value or a file, or let the service's program compute it."
+const evalLimitHint = "The model computes too much. Write the result into a local value or a file, or let the service's program compute it."
 
-// bailout is the panic with which a Reporter ends work that cannot succeed. Each further problem could cost a search
-// for a similar name, and each further expression as much as the one that exceeded a limit.
-type bailout struct{}
+// abortPanic is the panic value with which a Reporter stops work that can no longer succeed. Continuing would be costly: each further error may
+// search for a similar name, and each further expression may be as expensive as the one that exceeded a limit.
+type abortPanic struct{}
 
-// guard runs work until it ends or r gives up.
-func (r *Reporter) guard(work func()) {
+// runAbortable runs work, and returns early if r calls abortWork.
+func (r *Reporter) runAbortable(work func()) {
 	r.guarded = true
 	defer func() {
 		r.guarded = false
-		if cause := recover(); cause != nil && cause != (bailout{}) {
+		if cause := recover(); cause != nil && cause != (abortPanic{}) {
 			panic(cause)
 		}
 	}()
 	work()
 }
 
-func (r *Reporter) giveUp() {
+func (r *Reporter) abortWork() {
 	if r.guarded {
-		panic(bailout{})
+		panic(abortPanic{})
 	}
 }
 
-// steps returns the budget of all evaluations that report to r.
-func (r *Reporter) steps() *Budget {
+// evalBudget returns the budget shared by all evaluations that report to r.
+func (r *Reporter) evalBudget() *Budget {
 	if r.budget == nil {
 		r.budget = &Budget{}
 	}
 	return r.budget
 }
 
-// exceeded reports an exceeded limit, unless it is nil, and gives up.
-func (r *Reporter) exceeded(at hcl.Range, limit error) {
+// abortIfLimitExceeded reports limit as an error and aborts the current work, unless limit is nil.
+func (r *Reporter) abortIfLimitExceeded(at hcl.Range, limit error) {
 	if limit != nil {
-		r.fail(at, limitHint, "%v", limit)
-		r.giveUp()
+		r.fail(at, evalLimitHint, "%v", limit)
+		r.abortWork()
 	}
 }
 
-// spend counts work on an expression other than its evaluation.
-func (r *Reporter) spend(at hcl.Range, steps int) {
-	r.steps().Spend(steps)
-	r.exceeded(at, r.steps().Err())
+// chargeSteps counts work on an expression, other than evaluating it, against the budget.
+func (r *Reporter) chargeSteps(at hcl.Range, steps int) {
+	r.evalBudget().Spend(steps)
+	r.abortIfLimitExceeded(at, r.evalBudget().Err())
 }
 
-// evaluate returns the value and the errors of an expression. It reports only an exceeded limit.
+// evaluate returns an expression's value and diagnostics. Only an exceeded limit is reported to r; the caller handles other errors.
 func (r *Reporter) evaluate(e hcl.Expression, ctx *hcl.EvalContext) (cty.Value, hcl.Diagnostics) {
-	v, diags := r.steps().Evaluate(e, ctx)
+	v, diags := r.evalBudget().Evaluate(e, ctx)
 	if len(diags) > 0 {
 		if limit, ok := diags[0].Extra.(*eval.LimitError); ok {
-			r.exceeded(e.Range(), limit)
+			r.abortIfLimitExceeded(e.Range(), limit)
 		}
 	}
 	return v, diags

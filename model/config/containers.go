@@ -81,7 +81,7 @@ func enter(rep *Reporter, d, host *serviceDecl, at hcl.Range) {
 	l := link{relation: "depends_on", alias: located{containerAlias, at}, target: located{host.Name, at}}
 	d.links, d.DependsOn, d.Container = append(d.links, l), setLink(d.DependsOn, l), host.Name
 	if types.Of(host.Type).Carries != "" {
-		carry(rep, d, host)
+		attachDatabaseToServer(rep, d, host)
 	}
 	i := slices.IndexFunc(host.provided, func(x provided) bool { return x.typ.text == d.Type })
 	for _, name := range state.SortedKeys(host.provided[i].settings) {

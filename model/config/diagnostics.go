@@ -37,7 +37,7 @@ type Reporter struct {
 	told    int      // follow-up errors of problems that were already reported
 	hidden  []string // texts that no message may show
 	budget  *Budget  // see steps
-	guarded bool     // see guard
+	guarded bool     // see runAbortable
 }
 
 // count returns how many problems were met. It grows with each, whether or not it is listed.
@@ -90,7 +90,7 @@ func (r *Reporter) redact(list Diagnostics) {
 func (r *Reporter) add(d Diagnostic) {
 	if r.full() {
 		r.dropped++
-		r.giveUp()
+		r.abortWork()
 		return
 	}
 	if d.Severity == "" {

@@ -13,42 +13,42 @@ import (
 	"github.com/isonomia-mesh/isonomia/model/state"
 )
 
-// An Edition is a set of rules by which a model becomes instances. A stored model keeps the edition that it was deployed with.
+// An Edition is a version of the rules by which a model is interpreted. A stored model keeps the edition that it was deployed with.
 type Edition int
 
-// Editions.
+// Values of Edition.
 const (
 	CurrentEdition Edition = iota // since release 85000fe
 	FirstEdition                  // release 1ccab31
 )
 
-// Parse reads a source by the rules of the edition. The parser knows only the current rules, so it gets a translation.
+// Parse parses src by the rules of the edition. The parser knows only the current rules, so an older source is translated first.
 func (e Edition) Parse(parse Parser, src state.Source) (*Model, Diagnostics) {
 	if e == CurrentEdition {
 		return parse(src)
 	}
-	m, diags := parse(fromFirstEdition(src))
+	m, diags := parse(translateFirstEdition(src))
 	if m == nil {
 		return nil, diags
 	}
-	first := *m // parse may have a cache
+	first := *m // copy the model, because parse may have cached it
 	first.Edition = e
 	return &first, diags
 }
 
-// fromFirstEdition returns a source that means today what src meant in the first edition. There, a number lost its
-// spelling, a multi-line string kept its carriage returns, and every *.hcl file was part of the model.
-func fromFirstEdition(src state.Source) state.Source {
+// translateFirstEdition rewrites src so that it means today what it meant in the first edition. In that edition, numbers were normalized, multi-line
+// strings kept their carriage returns, and every *.hcl file was part of the model.
+func translateFirstEdition(src state.Source) state.Source {
 	files := make(map[string][]byte, len(src.Files))
 	for name, text := range src.Files {
 		suffix := ""
 		switch {
-		case len(text) > MaxSourceBytes: // the parser refuses it
+		case len(text) > MaxSourceBytes: // left unchanged, because the parser rejects an oversized file
 		case strings.HasSuffix(name, ".hcl"):
-			suffix, text = ".hcl", respell(text, nativeNumbers(text))
-			text = bytes.ReplaceAll(text, []byte("\r\n"), []byte("\r\r\n")) // unixLines takes one away
+			suffix, text = ".hcl", normalizeNumbers(text, findHCLNumbers(text))
+			text = bytes.ReplaceAll(text, []byte("\r\n"), []byte("\r\r\n")) // double the CR, because unixLines removes one
 		case strings.HasSuffix(name, ".hcl.json"):
-			suffix, text = ".hcl.json", respell(text, jsonNumbers(text))
+			suffix, text = ".hcl.json", normalizeNumbers(text, findJSONNumbers(text))
 		}
 		if suffix != "" && !IsModelFile(name) {
 			name = strings.ReplaceAll(name, "/", "_") + suffix
@@ -58,11 +58,11 @@ func fromFirstEdition(src state.Source) state.Source {
 	return state.Source{Files: files}
 }
 
-// numberSpan is where a number stands in a text, in bytes.
+// numberSpan is the byte range of a number literal in a file.
 type numberSpan struct{ start, end int }
 
-// respell writes the numbers of a text as decimals without needless zeros: 1e3 becomes 1000, and 02.0 becomes 2.
-func respell(text []byte, numbers []numberSpan) []byte {
+// normalizeNumbers rewrites the given number literals as plain decimals: 1e3 becomes 1000, and 02.0 becomes 2.
+func normalizeNumbers(text []byte, numbers []numberSpan) []byte {
 	var out []byte
 	done := 0
 	for _, at := range numbers {
@@ -77,8 +77,8 @@ func respell(text []byte, numbers []numberSpan) []byte {
 	return append(out, text[done:]...)
 }
 
-// nativeNumbers returns the numbers of a text; none if it is beyond the limits.
-func nativeNumbers(text []byte) (numbers []numberSpan) {
+// findHCLNumbers returns the positions of the number literals in HCL text, or none if the text exceeds the parser's limits.
+func findHCLNumbers(text []byte) (numbers []numberSpan) {
 	for _, t := range syntax.Tokens(text) {
 		if t.Type == hclsyntax.TokenNumberLit {
 			numbers = append(numbers, numberSpan{t.Range.Start.Byte, t.Range.End.Byte})
@@ -87,8 +87,8 @@ func nativeNumbers(text []byte) (numbers []numberSpan) {
 	return numbers
 }
 
-// jsonNumbers is nativeNumbers for the JSON syntax.
-func jsonNumbers(text []byte) (numbers []numberSpan) {
+// findJSONNumbers returns the positions of the number literals in JSON text, or none if the text exceeds the parser's limits.
+func findJSONNumbers(text []byte) (numbers []numberSpan) {
 	if limits.JSON(text, "") != nil {
 		return nil
 	}

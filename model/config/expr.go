@@ -112,7 +112,7 @@ func Evaluate(expr hcl.Expression, scope Scope, run func(*hcl.EvalContext, *Repo
 			diags = rep.Result()
 		}
 	}()
-	rep.guard(func() { checkAndRun(expr, scope, run, rep) })
+	rep.runAbortable(func() { checkAndRun(expr, scope, run, rep) })
 	return rep.Result()
 }
 
@@ -121,7 +121,7 @@ func checkAndRun(expr hcl.Expression, scope Scope, run func(*hcl.EvalContext, *R
 	references := syntax.Variables(expr)
 	var mentioned late
 	if len(references) > 0 {
-		rep.spend(expr.Range(), len(scope.Deps)+len(scope.Ports))
+		rep.chargeSteps(expr.Range(), len(scope.Deps)+len(scope.Ports))
 		scope.names().checkAll(references, rep)
 		mentioned = mentions(expr)
 		mentioned.urls = mentioned.urls || scope.Edition == FirstEdition // a Subversion repository had one from the start
@@ -200,7 +200,7 @@ func (s Scope) context(references []hcl.Traversal, with late) *hcl.EvalContext {
 			self[types.ProcessState] = cty.StringVal(s.State)
 		}
 		if s.Index != nil {
-			self[selfIndex] = cty.NumberIntVal(int64(*s.Index))
+			self[selfIndexAttribute] = cty.NumberIntVal(int64(*s.Index))
 		}
 		if s.Files {
 			self["files"] = cty.StringVal(state.FilesPlaceholder)
@@ -518,8 +518,8 @@ func (n names) checkSelf(path []step, rep *Reporter) {
 		extra = append(extra, types.ProcessState)
 	}
 	if n.index {
-		extra = append(extra, selfIndex)
-	} else if len(path) > 1 && path[1].name == selfIndex {
+		extra = append(extra, selfIndexAttribute)
+	} else if len(path) > 1 && path[1].name == selfIndexAttribute {
 		rep.fail(path[1].at, "Add per_node = 2, or remove self.index.", "service %q has no per_node, so self.index does not exist", n.service)
 		return
 	}

@@ -11,12 +11,12 @@ import (
 
 var spaceAfterHeredoc = regexp.MustCompile(`^(<<-?[\w-]+)[ \t]+\n`)
 
-// addSyntax reports the syntax errors of a file, and names their cause if an editor does not show it.
-func (r *Reporter) addSyntax(diags hcl.Diagnostics, text []byte) {
+// addSyntaxErrors reports a file's syntax errors, with a special hint if the cause is a character that editors do not show.
+func (r *Reporter) addSyntaxErrors(diags hcl.Diagnostics, text []byte) {
 	for _, found := range firstSyntaxError(diags) {
 		d := fromHCL(found)
 		if found.Subject != nil && found.Subject.Start.Byte < len(text) {
-			if hint := invisibleHint(text[found.Subject.Start.Byte:]); hint != "" {
+			if hint := invisibleCharacterHint(text[found.Subject.Start.Byte:]); hint != "" {
 				d.Hint = hint
 			}
 		}
@@ -24,7 +24,7 @@ func (r *Reporter) addSyntax(diags hcl.Diagnostics, text []byte) {
 	}
 }
 
-func invisibleHint(rest []byte) string {
+func invisibleCharacterHint(rest []byte) string {
 	if m := spaceAfterHeredoc.FindSubmatch(rest); m != nil {
 		return fmt.Sprintf("Remove the spaces after %s.", m[1])
 	}

@@ -127,7 +127,7 @@ const (
 		"<-fallback: files = \"assets\">\n<-upstream_ca|upstream_name|upstream_verify: protocol = \"https\">\n<-forward_auth_headers: forward_auth = \"api/\">\n"
 )
 
-var containerLine = strings.Join(containerOnly, "|") + ": "
+var containerLine = strings.Join(containerOnlyAttributes, "|") + ": "
 
 var optionalLine = regexp.MustCompile(`<(-?)([a-z_|]+): (.*)>`)
 

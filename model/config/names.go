@@ -134,7 +134,7 @@ func spread(e hclsyntax.Expression, rep *Reporter) hclsyntax.Expression {
 	}
 	list := &hclsyntax.TupleConsExpr{SrcRange: literal.SrcRange, OpenRange: literal.SrcRange}
 	object := &hclsyntax.ObjectConsExpr{SrcRange: literal.SrcRange, OpenRange: literal.SrcRange}
-	rep.spend(e.Range(), spreadSteps*v.LengthInt())
+	rep.chargeSteps(e.Range(), spreadSteps*v.LengthInt())
 	for k, x := range written.Elements(literal.Val) {
 		list.Exprs = append(list.Exprs, part(x))
 		object.Items = append(object.Items, hclsyntax.ObjectConsItem{KeyExpr: part(k), ValueExpr: part(x)})
@@ -224,7 +224,7 @@ func (n *named) reference(e *hclsyntax.ScopeTraversalExpr) hclsyntax.Expression 
 		rep.fail(e.SrcRange, "Use fewer locals that refer to other locals.", "the expression becomes too long here once its locals are expanded: more than %d parts", maxNamedNodes)
 		return e
 	}
-	rep.spend(e.SrcRange, l.nodes)
+	rep.chargeSteps(e.SrcRange, l.nodes)
 	whole := &hclsyntax.ParenthesesExpr{Expression: l.expr, SrcRange: e.SrcRange}
 	if len(e.Traversal) == 2 {
 		return whole
@@ -262,7 +262,7 @@ func (n *named) within(v cty.Value, e *hclsyntax.ScopeTraversalExpr) hclsyntax.E
 
 // literal returns an expression for one more use of a value.
 func (n *named) literal(v cty.Value, at hcl.Range) hclsyntax.Expression {
-	n.read.rep.exceeded(at, n.read.rep.steps().SpendOn(v))
+	n.read.rep.abortIfLimitExceeded(at, n.read.rep.evalBudget().SpendOn(v))
 	return &hclsyntax.LiteralValueExpr{Val: v, SrcRange: at}
 }
 
@@ -272,14 +272,14 @@ func (n *named) in(e hclsyntax.Expression) hclsyntax.Expression {
 		return e
 	}
 	size := parts(e)
-	n.read.rep.spend(e.Range(), size)
+	n.read.rep.chargeSteps(e.Range(), size)
 	if !n.needs(e) {
 		n.nodes += size
 		return e
 	}
 	n.nodes++
 	if n.depth++; n.depth > maxNamedDepth {
-		n.read.rep.exceeded(e.Range(), fmt.Errorf("locals refer to each other too deeply: more than %d levels of nesting", maxNamedDepth))
+		n.read.rep.abortIfLimitExceeded(e.Range(), fmt.Errorf("locals refer to each other too deeply: more than %d levels of nesting", maxNamedDepth))
 	}
 	defer func() { n.depth-- }()
 	switch e := e.(type) {

@@ -7,17 +7,17 @@ import (
 	"github.com/isonomia-mesh/isonomia/model/types"
 )
 
-var storePath = regexp.MustCompile(`^/nix/store/[0-9a-df-np-sv-z]{32}-[\w+.?=-]+(/|$)`)
+var nixStorePathPattern = regexp.MustCompile(`^/nix/store/[0-9a-df-np-sv-z]{32}-[\w+.?=-]+(/|$)`)
 
 // InNixStore reports whether the package comes from the Nix store of the deploying machine.
-func (p Package) InNixStore() bool { return storePath.MatchString(p.Location) }
+func (p Package) InNixStore() bool { return nixStorePathPattern.MatchString(p.Location) }
 
-// HasClosure reports whether the service's package brings its Nix closure. Types that only read their files need none.
+// HasClosure reports whether the service's package includes its Nix closure. Service types that only read their files need no closure.
 func (s *Service) HasClosure() bool {
 	return (types.Runs(s.Type) || s.Type == types.Package || s.Type == types.Dysnomia) && slices.ContainsFunc(s.Packages, Package.InNixStore)
 }
 
-// checkNix marks a program that needs /nix/store, and refuses store paths where no such mount can be made.
+// checkNix marks a program that needs /nix/store mounted, and rejects Nix store paths in services where that mount is impossible.
 func checkNix(p *parser, d *serviceDecl) {
 	hasClosure := func(name string) bool { return p.services[name].HasClosure() }
 	own, used := slices.ContainsFunc(d.Packages, Package.InNixStore), slices.ContainsFunc(d.Uses, hasClosure)

@@ -67,7 +67,7 @@ func checkPackages(p *parser) {
 			used = append(used, usedIn(syntax.Variables(e.expr))...)
 		}
 		path := onPath(p.services, d, nil, map[string]bool{})
-		p.rep.spend(d.Range, spreadSteps*len(path))
+		p.rep.chargeSteps(d.Range, spreadSteps*len(path))
 		if used = append(used, path...); d.Run != nil {
 			names := strings.Fields(d.Run.Launch.Path)
 			for _, s := range path {
@@ -88,7 +88,7 @@ func checkPackages(p *parser) {
 		case len(d.Packages) == 0:
 			p.rep.fail(d.Range, fmt.Sprintf(`Add package = "./%s", naming the directory with the package's files.`, name), "service %q is a package and has no files", name)
 		case d.instancesAt == d.Range: // it does not say how many
-			d.All, d.Instances = !uses[name] || p.model.isServed(name), 0
+			d.All, d.Instances = !uses[name] || p.model.isIngressBackend(name), 0
 		}
 	}
 	if _, around := p.model.BuildOrder(); around != nil {

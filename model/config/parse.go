@@ -51,7 +51,7 @@ func ParseKnown(src state.Source) (*Model, Diagnostics) {
 
 func parseSource(src state.Source, known Known) (*Model, Diagnostics) {
 	p := newParser(src, known)
-	p.rep.guard(func() {
+	p.rep.runAbortable(func() {
 		if files := readFiles(src, p.rep); !p.failed() {
 			p.readInventories()
 			p.decode(files)
@@ -136,7 +136,7 @@ func readNative(src state.Source, rep *Reporter, name string) *hcl.File {
 	text := unixLines(src.Files[name])
 	f, diags, too := syntax.Parse(text, name, nil)
 	if rep.within(too) {
-		rep.addSyntax(diags, text)
+		rep.addSyntaxErrors(diags, text)
 	}
 	return f
 }
@@ -144,7 +144,7 @@ func readNative(src state.Source, rep *Reporter, name string) *hcl.File {
 func readJSON(src state.Source, rep *Reporter, name string) *hcl.File {
 	f, diags, too := syntax.JSON(src.Files[name], name)
 	if rep.within(too) {
-		rep.addSyntax(diags, src.Files[name])
+		rep.addSyntaxErrors(diags, src.Files[name])
 	}
 	return f
 }
@@ -184,7 +184,7 @@ func (p *parser) decode(files []*hcl.File) {
 		}
 	}
 	p.namedValues(blocks)
-	p.defaultExpose(exposes)
+	p.readDefaultExpose(exposes)
 	for _, a := range systems {
 		p.system(a)
 	}
@@ -213,7 +213,7 @@ func (p *parser) decode(files []*hcl.File) {
 			p.distribution(b)
 		}
 	}
-	p.ingresses(blocks)
+	p.readIngresses(blocks)
 	slices.SortFunc(p.model.Services, func(a, b *Service) int { return strings.Compare(a.Name, b.Name) })
 	slices.SortFunc(p.model.Nodes, func(a, b *NodeDecl) int { return strings.Compare(a.Name, b.Name) })
 }

@@ -168,7 +168,7 @@ func (r *reader) stray(s schema, name string, at hcl.Range, isBlock bool) {
 		r.rep.dropped++
 	case isBlock && slices.Contains(s.attrs, name):
 		r.rep.fail(at, fmt.Sprintf("Write %s = ...", name), "%s is an attribute, not a block", name)
-	case s.what == "state" && slices.Contains(serverAttributes, name):
+	case s.what == "state" && slices.Contains(postgreSQLOnlyAttributes, name):
 		r.rep.fail(at, `Move this setting to the service block, beside type = "postgresql". To store snapshots on other nodes, write copies.`, "state has no %s %q", kind, name)
 	case blockKnown && label != "":
 		r.rep.fail(at, fmt.Sprintf("Write %s %q { ... }.", name, label), "%s is a block, not an attribute", name)

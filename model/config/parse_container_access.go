@@ -11,17 +11,17 @@ import (
 	"github.com/isonomia-mesh/isonomia/model/types"
 )
 
-// containerAccess reads the devices and privileges of a container, and whose network it uses.
-func (p *parser) containerAccess(d *serviceDecl, c content) {
-	if !d.isContainer { // containerRun has refused the attributes
+// readContainerAccess reads a container's devices and privileges, and which network namespace it uses.
+func (p *parser) readContainerAccess(d *serviceDecl, c content) {
+	if !d.isContainer { // readContainerSettings has already reported these attributes as errors
 		return
 	}
 	container := &d.Run.Launch.Container
-	container.Devices = p.read.eachLine(p.sidecarAttribute(c.has("devices")), p.read.device)
-	container.Privileged = p.read.boolOf(p.sidecarAttribute(c.has("privileged")), false)
-	container.NoSeccomp = !p.read.boolOf(p.sidecarAttribute(c.has("seccomp")), true)
-	container.HostNetwork = p.read.boolOf(p.sidecarAttribute(c.has("host_network")), false)
-	if name, ok := p.read.stringOf(p.sidecarAttribute(c.has("network_of")), "vpn"); ok {
+	container.Devices = p.read.readListAsLines(p.trackSidecarAttribute(c.has("devices")), p.read.readDevice)
+	container.Privileged = p.read.boolOf(p.trackSidecarAttribute(c.has("privileged")), false)
+	container.NoSeccomp = !p.read.boolOf(p.trackSidecarAttribute(c.has("seccomp")), true)
+	container.HostNetwork = p.read.boolOf(p.trackSidecarAttribute(c.has("host_network")), false)
+	if name, ok := p.read.stringOf(p.trackSidecarAttribute(c.has("network_of")), "vpn"); ok {
 		container.NetworkOf = name
 		d.networkOf = located{name, c.has("network_of").expr.Range()}
 	}
@@ -34,7 +34,7 @@ func (p *parser) containerAccess(d *serviceDecl, c content) {
 	}
 }
 
-func (r *reader) device(x located) string {
+func (r *reader) readDevice(x located) string {
 	device, ok := rights.ParseDevice(x.text)
 	if !ok {
 		r.rep.fail(x.at, `Write a path below /dev, such as "/dev/dri". A path in the container and the access may follow: "/dev/ttyUSB0:/dev/zigbee:rw".`, "%.80q cannot be a device", x.text)
@@ -42,12 +42,12 @@ func (r *reader) device(x located) string {
 	return device.String()
 }
 
-// shareNetworks checks the containers that have no network of their own, and ties each neighbour to the owner of its network.
-func (p *parser) shareNetworks() {
+// resolveSharedNetworks validates the containers that use the host's or another container's network, and links each to the container that it joins.
+func (p *parser) resolveSharedNetworks() {
 	for _, s := range p.model.Services {
 		d := p.services[s.Name]
 		if d.networkOf.text != "" {
-			p.joinOwner(d)
+			p.joinNetworkOfOwner(d)
 		}
 		if d.IsContainer() && d.Run.Launch.Container.HostNetwork {
 			p.checkHostNetwork(d)
@@ -77,7 +77,7 @@ func (p *parser) checkHostNetwork(d *serviceDecl) {
 	}
 }
 
-func (p *parser) joinOwner(d *serviceDecl) {
+func (p *parser) joinNetworkOfOwner(d *serviceDecl) {
 	owner, at := p.services[d.networkOf.text], d.networkOf.at
 	if owner == nil {
 		if !p.rep.full() {
@@ -85,13 +85,13 @@ func (p *parser) joinOwner(d *serviceDecl) {
 		}
 		return
 	}
-	if why, hint := cannotJoin(d, owner); why != "" {
+	if why, hint := explainCannotJoinNetwork(d, owner); why != "" {
 		p.rep.fail(at, hint, "service %q cannot use the network of %q: %s", d.Name, owner.Name, why)
 		return
 	}
 	owner.Run.Launch.Container.HasNeighbours = true
-	if owner.Network != nil { // else the neighbour's name would open the owner's ports to other networks
-		d.network().Networks, d.network().Shared = owner.Network.Networks, owner.Network.Shared
+	if owner.Network != nil { // copy the owner's networks, or this container's DNS name would expose the owner's ports to other networks
+		d.ensureNetwork().Networks, d.ensureNetwork().Shared = owner.Network.Networks, owner.Network.Shared
 	}
 	if slices.Contains(slices.Collect(maps.Values(d.DependsOn)), owner.Name) {
 		return
@@ -104,8 +104,8 @@ func (p *parser) joinOwner(d *serviceDecl) {
 	d.links, d.DependsOn = append(d.links, l), setLink(d.DependsOn, l)
 }
 
-// cannotJoin returns why a container cannot run in the network of another service; "" if it can.
-func cannotJoin(d, owner *serviceDecl) (why, hint string) {
+// explainCannotJoinNetwork returns why container d cannot use the network namespace of owner, or "" if it can.
+func explainCannotJoinNetwork(d, owner *serviceDecl) (why, hint string) {
 	var network state.Network
 	if d.Network != nil {
 		network = *d.Network

@@ -5,8 +5,8 @@ import (
 	"github.com/isonomia-mesh/isonomia/model/types"
 )
 
-// database reads which engine the image of a service runs.
-func (r *reader) database(d *serviceDecl, a *attribute) {
+// readDatabaseEngine reads the attribute database, which names the database engine that a service's image runs.
+func (r *reader) readDatabaseEngine(d *serviceDecl, a *attribute) {
 	all := []string{string(state.EnginePostgreSQL), string(state.EngineMySQL), string(state.EngineRedis), string(state.EngineNone)}
 	switch engine := r.oneOf(a, all, "", "database cannot be %q"); {
 	case engine == "" || d.badType:

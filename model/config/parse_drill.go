@@ -7,11 +7,10 @@ import (
 	"github.com/isonomia-mesh/isonomia/model/state"
 )
 
-// maxVerify bounds the bytes of a verify command.
-const maxVerify = 16 << 10
+const maxVerifyCommandBytes = 16 << 10
 
-// drill reads the attributes of a state block that are about drills.
-func (p *parser) drill(policy *state.StatePolicy, c content) {
+// readDrillPolicy reads the attributes of a state block that configure restore drills (test restores of backups).
+func (p *parser) readDrillPolicy(policy *state.StatePolicy, c content) {
 	policy.Drill = max(p.read.orNever(c.has("drill"), time.Second, 366*24*time.Hour, 0), 0)
 	if a := c.has("drill"); policy.Drill > 0 && !policy.Managed {
 		p.rep.fail(a.nameAt, "Remove either drill or managed = false.", "a restore drill needs snapshots, but this service's state is not managed")
@@ -29,8 +28,8 @@ func (p *parser) drill(policy *state.StatePolicy, c content) {
 	case p.rep.count() > before:
 	case len(words) == 0 || words[0] == "":
 		p.rep.fail(a.expr.Range(), `Write verify = ["bin/check"].`, "verify names no program to run")
-	case len(all) > maxVerify || strings.ContainsRune(all, 0):
-		p.rep.fail(a.expr.Range(), "Put the script into the service's package, and run it from verify.", "the verify command is larger than %d KB, or contains a zero byte", maxVerify>>10)
+	case len(all) > maxVerifyCommandBytes || strings.ContainsRune(all, 0):
+		p.rep.fail(a.expr.Range(), "Put the script into the service's package, and run it from verify.", "the verify command is larger than %d KB, or contains a zero byte", maxVerifyCommandBytes>>10)
 	default:
 		policy.Verify = state.ArgvOf(words)
 	}

@@ -6,16 +6,16 @@ import (
 	"golang.org/x/net/http/httpguts"
 )
 
-// healthRequest reads host and headers of a health block; nil if it has neither.
-func (r *reader) healthRequest(c content) *HealthRequest {
+// readHealthRequest reads the host and headers attributes of a health block. It returns nil if the block has neither.
+func (r *reader) readHealthRequest(c content) *HealthRequest {
 	host, headers := c.has("host"), c.has("headers")
 	if a := cmp.Or(host, headers); a != nil && c.has("http") == nil {
 		r.rep.fail(a.nameAt, `Add http = "/healthz", or remove this attribute.`, "%s in a health block needs the attribute http", a.name)
 		return nil
 	}
-	all := r.headers(headers, nil)
+	all := r.readHeaders(headers, nil)
 	text, given := r.stringOf(host, "shop.example.org")
-	if inHeaders, has := all["Host"]; has { // as Kubernetes and curl take it
+	if inHeaders, has := all["Host"]; has { // accept a Host header too, as Kubernetes and curl do
 		if given {
 			r.rep.fail(headers.nameAt, "Keep either the host attribute or the Host header.", "the health block has both the attribute host and a Host header")
 		}

@@ -10,14 +10,14 @@ import (
 	"github.com/isonomia-mesh/isonomia/model/types"
 )
 
-// An image of PostgreSQL with replicas is written like any other, and then becomes a server of type postgresql.
+// A PostgreSQL image with replicas is declared like any other image, and the parser then converts it to a service of type postgresql.
 
 const postgreSQLPort = 5432
 
-// IsImageServer reports whether the service is a server with replicas whose programs are in an image.
+// IsImageServer reports whether the service is a replicated database server that runs from a container image.
 func (s *Service) IsImageServer() bool { return s.Replicates() && s.Run != nil && s.Run.Launch.Image }
 
-// DataVolume is that of the service's instances: see state.InstanceSpec.
+// DataVolume returns the shared volume that the service is, or whose data it manages as a database server. It returns "" otherwise.
 func (s *Service) DataVolume() string {
 	switch {
 	case s.Type == types.Volume:
@@ -28,7 +28,7 @@ func (s *Service) DataVolume() string {
 	return ""
 }
 
-// VolumeHolder returns the service that has the data of a shared volume; nil if there is none.
+// VolumeHolder returns the service that owns a shared volume's data, or nil if there is none.
 func (m *Model) VolumeHolder(volume string) *Service {
 	if i := slices.IndexFunc(m.Services, func(s *Service) bool { return s.DataVolume() == volume }); i >= 0 && volume != "" {
 		return m.Services[i]
@@ -36,8 +36,9 @@ func (m *Model) VolumeHolder(volume string) *Service {
 	return nil
 }
 
-// asImageServer drops what the server's module decides: its isolation, user, health check and restarts.
-func (p *parser) asImageServer(d *serviceDecl, c content) {
+// convertToImageServer turns an image service into a PostgreSQL server. It drops the isolation, user, health check and restart policy, which the
+// server's module sets.
+func (p *parser) convertToImageServer(d *serviceDecl, c content) {
 	d.Type, d.Health, d.Update, d.Run.User = types.PostgreSQLServer, nil, Update{}, ""
 	l := &d.Run.Launch
 	l.Container = state.Container{MemoryLimit: l.Container.MemoryLimit, CoresLimit: l.Container.CoresLimit, LocalTime: l.Container.LocalTime}
@@ -51,11 +52,11 @@ func (p *parser) asImageServer(d *serviceDecl, c content) {
 		p.rep.fail(d.Run.Range, "Mount the path read-only. To bring in existing data from that path, use a volume and deploy --import.",
 			"service %q has replicas, and cannot write to %s, which only one node has", d.Name, path)
 	}
-	p.imageServerPort(d)
+	p.setImageServerPort(d)
 }
 
-func (p *parser) imageServerPort(d *serviceDecl) {
-	p.closeServerPort(d)
+func (p *parser) setImageServerPort(d *serviceDecl) {
+	p.ensureServerPort(d)
 	port := d.Ports[0]
 	port.To = cmp.Or(port.To, postgreSQLPort)
 	if d.Network == nil {
@@ -70,8 +71,8 @@ func (p *parser) imageServerPort(d *serviceDecl) {
 	d.Network.Publish, d.Network.Internal = nil, false
 }
 
-// absorbVolumes takes the shared volumes out of the model for which servers stand in.
-func (p *parser) absorbVolumes() {
+// mergeVolumesIntoServers removes from the model each shared volume whose data a replicated database server manages itself.
+func (p *parser) mergeVolumesIntoServers() {
 	for _, name := range p.serviceNames() {
 		d := p.services[name]
 		if d == nil || !d.IsImageServer() {
@@ -82,15 +83,15 @@ func (p *parser) absorbVolumes() {
 			p.rep.fail(all[1].at, "Keep only the volume that holds the database's data. Files of the project can be mounted read-only.",
 				"service %q has replicas, so it can have only one volume, not both %s and %s", name, all[0].At, all[1].At)
 		case len(all) == 1 && all[0].Shared != "":
-			p.absorbVolume(d, all[0])
+			p.mergeVolumeIntoServer(d, all[0])
 		}
 	}
 }
 
-func (p *parser) absorbVolume(d *serviceDecl, b bindDecl) {
+func (p *parser) mergeVolumeIntoServer(d *serviceDecl, b bindDecl) {
 	v := p.services[b.Shared]
 	if v == nil || v.Type != types.Volume {
-		p.useVolume(d, &b) // reports that
+		p.useVolume(d, &b) // useVolume reports the missing volume
 		return
 	}
 	if len(v.Packages) > 0 || !v.State.Managed {

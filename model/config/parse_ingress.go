@@ -13,28 +13,28 @@ import (
 	"github.com/isonomia-mesh/isonomia/model/state"
 )
 
-// Limits of ingresses. Bytes are counted after paths have inherited their settings.
+// Size limits of ingresses. Bytes are counted after paths have inherited their settings.
 const (
-	maxIngressBytes    = 128 << 10 // so that one fits into an entry of the log
-	maxAllIngressBytes = 1 << 20
-	maxIngressPaths    = 100
-	maxMaintenancePage = 64 << 10
+	maxIngressBytes         = 128 << 10 // so that one ingress fits into a Raft log entry
+	maxAllIngressBytes      = 1 << 20
+	maxIngressPaths         = 100
+	maxMaintenancePageBytes = 64 << 10
 )
 
-// Ingress is an ingress block. Nothing in it depends on placement.
+// Ingress is a parsed ingress block. Nothing in it depends on the nodes on which services are placed.
 type Ingress struct {
 	state.Ingress
 	Range hcl.Range
 }
 
-// ingresses reads the ingress blocks. The services must have been read.
-func (p *parser) ingresses(blocks []block) {
+// readIngresses reads all ingress blocks. The services must have been read first.
+func (p *parser) readIngresses(blocks []block) {
 	hosts, total := map[string]hcl.Range{}, 0
 	for _, b := range blocks {
 		if b.kind != "ingress" || p.rep.full() {
 			continue
 		}
-		in := p.ingress(b, hosts)
+		in := p.readIngress(b, hosts)
 		size := ingressSize(in)
 		if total += size; size > maxIngressBytes || total > maxAllIngressBytes {
 			p.rep.fail(b.at, "Use shorter lists, or wildcards in place of many hosts.", "the settings of one ingress may have at most %d KB, and all ingresses of a model at most %d KB together", maxIngressBytes>>10, maxAllIngressBytes>>10)
@@ -48,26 +48,26 @@ func (p *parser) ingresses(blocks []block) {
 }
 
 func ingressSize(in state.Ingress) int {
-	page := len(in.Maintenance.Page) // JSON would inflate HTML
+	page := len(in.Maintenance.Page) // counted separately, because JSON escaping would inflate the HTML
 	in.Maintenance.Page = ""
-	encoded, _ := json.Marshal(in) // plain data
+	encoded, _ := json.Marshal(in) // cannot fail for plain structs
 	return page + len(encoded)
 }
 
-func (p *parser) ingress(b block, hosts map[string]hcl.Range) state.Ingress {
+func (p *parser) readIngress(b block, hosts map[string]hcl.Range) state.Ingress {
 	r := p.read
 	c := r.content(b.body, shape("ingress", fmt.Sprintf("ingress %q", b.name.text)))
-	names := r.hosts(b, c.has("hosts"), hosts)
-	dns := r.ingressDNS(&c, names)
-	in := state.Ingress{Hosts: names, Paths: p.ingressPaths(b, c), TLS: r.ingressTLS(c), Maintenance: r.maintenance(c),
-		DNS: dns, Hairpin: r.hairpin(c.has("hairpin")), Floating: r.floatingAddresses(c.has("floating_addresses")),
-		TrustedProxies: r.networks(c.has("trusted_proxies")), ProxyProtocol: r.boolOf(c.has("proxy_protocol"), false)}
+	names := r.readIngressHosts(b, c.has("hosts"), hosts)
+	dns := r.extractIngressDNS(&c, names)
+	in := state.Ingress{Hosts: names, Paths: p.readIngressPaths(b, c), TLS: r.readIngressTLS(c), Maintenance: r.readMaintenancePage(c),
+		DNS: dns, Hairpin: r.readHairpinMode(c.has("hairpin")), Floating: r.readFloatingAddresses(c.has("floating_addresses")),
+		TrustedProxies: r.readIPNetworks(c.has("trusted_proxies")), ProxyProtocol: r.boolOf(c.has("proxy_protocol"), false)}
 	for _, name := range r.stringsOf(c.has("nodes"), nil) {
 		if checkName(p.rep, "node", name) {
 			in.Nodes = append(in.Nodes, name.text)
 		}
 	}
-	r.refuseEmpty(c.has("nodes"), in.Nodes, "List at least one node, or remove nodes to serve the ingress on all nodes.")
+	r.rejectEmptyList(c.has("nodes"), in.Nodes, "List at least one node, or remove nodes to serve the ingress on all nodes.")
 	slices.Sort(in.Nodes)
 	if in.ProxyProtocol && len(in.TrustedProxies) == 0 {
 		p.rep.fail(c.has("proxy_protocol").nameAt, `Add the load balancer's addresses: trusted_proxies = ["10.0.0.0/24"].`, "proxy_protocol needs trusted_proxies")
@@ -83,15 +83,16 @@ func (p *parser) ingress(b block, hosts map[string]hcl.Range) state.Ingress {
 	return in
 }
 
-// refuseEmpty refuses a list that could mean all as well as none. After another error it may only seem empty.
-func (r *reader) refuseEmpty(a *attribute, list []string, hint string) {
+// rejectEmptyList reports an empty list, which could mean either "all" or "none". It is silent after other errors, which may empty the list.
+func (r *reader) rejectEmptyList(a *attribute, list []string, hint string) {
 	if a != nil && len(list) == 0 && !r.rep.list.HasErrors() {
 		r.rep.fail(a.expr.Range(), hint, "%s is empty", a.name)
 	}
 }
 
-// hosts reads the label and the attribute hosts. A label cannot have a variable, so one without a dot is only a name.
-func (r *reader) hosts(b block, a *attribute, seen map[string]hcl.Range) (hosts []string) {
+// readIngressHosts reads the host names from the block's label and its hosts attribute. A label cannot contain a variable, so a label without a dot
+// is only the block's name.
+func (r *reader) readIngressHosts(b block, a *attribute, seen map[string]hcl.Range) (hosts []string) {
 	written := r.stringsOf(a, nil)
 	if strings.ContainsAny(b.name.text, ".:/*") || strings.EqualFold(b.name.text, "localhost") {
 		written = slices.Insert(written, 0, b.name)
@@ -110,25 +111,25 @@ func (r *reader) hosts(b block, a *attribute, seen map[string]hcl.Range) (hosts 
 				Subject: toRange(x.at), Related: []Range{Noted(first, "the first")}})
 		}
 	}
-	r.refuseEmpty(a, hosts, "Name a host.")
+	r.rejectEmptyList(a, hosts, "Name a host.")
 	return hosts
 }
 
-func (r *reader) maintenance(c content) state.Maintenance {
-	m := state.Maintenance{On: r.boolOf(c.has("maintenance"), false), Allow: r.networks(c.has("maintenance_allow"))}
+func (r *reader) readMaintenancePage(c content) state.Maintenance {
+	m := state.Maintenance{On: r.boolOf(c.has("maintenance"), false), Allow: r.readIPNetworks(c.has("maintenance_allow"))}
 	a := c.has("maintenance_page")
 	switch m.Page, _ = r.stringOf(a, "<h1>Back soon</h1>"); {
-	case len(m.Page) > maxMaintenancePage:
-		r.rep.fail(a.expr.Range(), "Make the maintenance page smaller, for example by loading its images from another host.", "maintenance_page has more than %d KB", maxMaintenancePage>>10)
+	case len(m.Page) > maxMaintenancePageBytes:
+		r.rep.fail(a.expr.Range(), "Make the maintenance page smaller, for example by loading its images from another host.", "maintenance_page has more than %d KB", maxMaintenancePageBytes>>10)
 	case strings.HasSuffix(m.Page, ".html") && !strings.ContainsAny(m.Page, " <"):
 		r.rep.fail(a.expr.Range(), fmt.Sprintf("Write maintenance_page = file(%q).", m.Page), "maintenance_page must be the HTML of the page itself, not the name of a file")
 	}
 	return m
 }
 
-// ingressTLS ignores the attributes of other modes, so that a variable can choose the mode.
-func (r *reader) ingressTLS(c content) state.IngressTLS {
-	own := state.IngressTLS{Mode: state.TLSOwn, Certificate: r.secretOf(c.has("certificate")), Key: r.secretOf(c.has("key"))}
+// readIngressTLS reads the TLS settings. It ignores the attributes of other TLS modes, so that a variable can choose the mode.
+func (r *reader) readIngressTLS(c content) state.IngressTLS {
+	own := state.IngressTLS{Mode: state.TLSOwn, Certificate: r.readSecretName(c.has("certificate")), Key: r.readSecretName(c.has("key"))}
 	auto := state.IngressTLS{Mode: state.TLSAuto, DNSEnv: map[string]string{}}
 	if auto.DNSHook, _ = r.stringOf(c.has("dns_hook"), "cloudflare"); auto.DNSHook != "" {
 		checkName(r.rep, "DNS hook", located{auto.DNSHook, c.has("dns_hook").expr.Range()})
@@ -136,7 +137,7 @@ func (r *reader) ingressTLS(c content) state.IngressTLS {
 	if a := c.has("dns_env"); a != nil && c.has("dns_hook") == nil {
 		r.rep.fail(a.nameAt, `Add dns_hook = "NAME".`, "dns_env needs dns_hook")
 	}
-	for _, x := range r.pairsWithSecrets(c.has("dns_env")) {
+	for _, x := range r.readMapWithSecrets(c.has("dns_env")) {
 		auto.DNSEnv[x.key.text] = x.value.text
 	}
 	mode, given := state.TLSAuto, c.has("tls")
@@ -159,8 +160,8 @@ func (r *reader) ingressTLS(c content) state.IngressTLS {
 	}
 }
 
-// withSecrets is constant for an attribute that may name secrets.
-func (r *reader) withSecrets(a *attribute) (*hcl.EvalContext, bool) {
+// evalContextWithSecrets returns the evaluation context for a constant attribute that may refer to secret.NAME.
+func (r *reader) evalContextWithSecrets(a *attribute) (*hcl.EvalContext, bool) {
 	if a == nil {
 		return nil, false
 	}
@@ -178,17 +179,17 @@ func (r *reader) withSecrets(a *attribute) (*hcl.EvalContext, bool) {
 	return r.constant(a.expr, map[string]cty.Value{"secret": Secrets{}.value(references)})
 }
 
-func (r *reader) pairsWithSecrets(a *attribute) []pair {
-	ctx, ok := r.withSecrets(a)
+func (r *reader) readMapWithSecrets(a *attribute) []pair {
+	ctx, ok := r.evalContextWithSecrets(a)
 	if !ok {
 		return nil
 	}
 	return r.pairsIn(a, ctx.Variables)
 }
 
-// secretOf reads an attribute whose value is secret.NAME, and returns the name.
-func (r *reader) secretOf(a *attribute) string {
-	ctx, ok := r.withSecrets(a)
+// readSecretName reads an attribute whose value is secret.NAME, and returns the name.
+func (r *reader) readSecretName(a *attribute) string {
+	ctx, ok := r.evalContextWithSecrets(a)
 	if !ok {
 		return ""
 	}
@@ -200,10 +201,10 @@ func (r *reader) secretOf(a *attribute) string {
 	if !ok {
 		return ""
 	}
-	return r.secretName(a.name, located{text, a.expr.Range()})
+	return r.requireSecretReference(a.name, located{text, a.expr.Range()})
 }
 
-func (r *reader) secretName(what string, value located) string {
+func (r *reader) requireSecretReference(what string, value located) string {
 	if found := state.SecretsIn(value.text); len(found) == 1 && state.ValidSecret(found[0]) && value.text == state.SecretPlaceholder(found[0]) {
 		return found[0]
 	}

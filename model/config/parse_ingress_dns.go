@@ -13,27 +13,27 @@ import (
 )
 
 const (
-	defaultTTL         = time.Minute
-	longestTTL         = time.Hour // isonomia leave waits for it
-	leastCloudflareTTL = 30 * time.Second
-	nameServerPort     = "53"
-	maxFloating        = 4 // addresses of an ingress
+	defaultDNSTTL        = time.Minute
+	maxDNSTTL            = time.Hour // limited because "isonomia leave" waits for the TTL to pass
+	minCloudflareTTL     = 30 * time.Second
+	nameServerPort       = "53"
+	maxFloatingAddresses = 4 // per ingress
 )
 
-// providerAttributes has the attributes of each provider.
-var providerAttributes = map[state.DNSProviderKind]struct{ required, optional []string }{
+// dnsProviderAttributes lists the required and optional attributes of the dns block for each provider.
+var dnsProviderAttributes = map[state.DNSProviderKind]struct{ required, optional []string }{
 	state.DNSCloudflare: {required: []string{"token"}},
 	state.DNSUpdate:     {required: []string{"server", "key_name", "key"}, optional: []string{"algorithm"}},
 	state.DNSByHook:     {required: []string{"hook"}, optional: []string{"env"}},
 }
 
 var (
-	providerKinds  = []string{string(state.DNSCloudflare), string(state.DNSUpdate), string(state.DNSByHook)}
-	tsigAlgorithms = []string{"hmac-sha256", "hmac-sha384", "hmac-sha512", "hmac-sha224", "hmac-sha1"}
+	dnsProviderKinds = []string{string(state.DNSCloudflare), string(state.DNSUpdate), string(state.DNSByHook)}
+	tsigAlgorithms   = []string{"hmac-sha256", "hmac-sha384", "hmac-sha512", "hmac-sha224", "hmac-sha1"}
 )
 
-// ingressDNS takes the dns block out of an ingress's content, and reads it.
-func (r *reader) ingressDNS(c *content, hosts []string) (dns *state.IngressDNS) {
+// extractIngressDNS reads the dns block of an ingress, and removes it from c.
+func (r *reader) extractIngressDNS(c *content, hosts []string) (dns *state.IngressDNS) {
 	isDNS := func(b block) bool { return b.kind == "dns" }
 	for _, b := range c.blocks {
 		switch i := slices.IndexFunc(hosts, func(host string) bool { return isIPAddress(host) || !strings.Contains(host, ".") }); {
@@ -43,40 +43,40 @@ func (r *reader) ingressDNS(c *content, hosts []string) (dns *state.IngressDNS) 
 		case i >= 0:
 			r.rep.fail(b.at, "Put that host into a separate ingress without a dns block.", "%s is not a name in a DNS zone, so the dns block cannot manage it", hosts[i])
 		default:
-			dns = r.dnsBlock(b)
+			dns = r.readDNSBlock(b)
 		}
 	}
 	c.blocks = slices.DeleteFunc(c.blocks, isDNS)
-	if dns != nil && !dns.Records && !dns.Challenge { // a variable has switched it off
+	if dns != nil && !dns.Records && !dns.Challenge { // both features are switched off, typically by a variable
 		return nil
 	}
 	return dns
 }
 
-func (r *reader) dnsBlock(b block) *state.IngressDNS {
+func (r *reader) readDNSBlock(b block) *state.IngressDNS {
 	c := r.content(b.body, shape("dns", "dns"))
 	dns := &state.IngressDNS{Records: r.boolOf(c.has("records"), true), Challenge: r.boolOf(c.has("challenge"), true)}
 	if c.has("provider") == nil {
 		r.rep.fail(b.at, `Add provider = "cloudflare", "rfc2136" or "hook".`, "the dns block names no provider")
 		return dns
 	}
-	kind := state.DNSProviderKind(r.oneOf(c.has("provider"), providerKinds, "", "there is no DNS provider %q"))
+	kind := state.DNSProviderKind(r.oneOf(c.has("provider"), dnsProviderKinds, "", "there is no DNS provider %q"))
 	least := time.Second
 	if kind == state.DNSCloudflare {
-		least = leastCloudflareTTL
+		least = minCloudflareTTL
 	}
-	dns.TTL = r.durationOf(c.has("ttl"), least, longestTTL, defaultTTL).Truncate(time.Second)
-	if kind != "" && r.fitsProvider(b, c, kind) {
-		dns.Provider = r.dnsProvider(c, kind)
+	dns.TTL = r.durationOf(c.has("ttl"), least, maxDNSTTL, defaultDNSTTL).Truncate(time.Second)
+	if kind != "" && r.checkProviderAttributes(b, c, kind) {
+		dns.Provider = r.readDNSProvider(c, kind)
 	}
 	return dns
 }
 
-// fitsProvider reports the attributes that a provider lacks, and those of other providers.
-func (r *reader) fitsProvider(b block, c content, kind state.DNSProviderKind) bool {
+// checkProviderAttributes reports missing attributes of the DNS provider, and attributes of other providers. It returns true if all is well.
+func (r *reader) checkProviderAttributes(b block, c content, kind state.DNSProviderKind) bool {
 	before := r.rep.count()
-	for _, other := range providerKinds {
-		of := providerAttributes[state.DNSProviderKind(other)]
+	for _, other := range dnsProviderKinds {
+		of := dnsProviderAttributes[state.DNSProviderKind(other)]
 		for _, name := range slices.Concat(of.required, of.optional) {
 			switch a := c.has(name); {
 			case a != nil && other != string(kind):
@@ -89,16 +89,16 @@ func (r *reader) fitsProvider(b block, c content, kind state.DNSProviderKind) bo
 	return r.rep.count() == before
 }
 
-func (r *reader) dnsProvider(c content, kind state.DNSProviderKind) state.DNSProvider {
+func (r *reader) readDNSProvider(c content, kind state.DNSProviderKind) state.DNSProvider {
 	p := state.DNSProvider{Kind: kind}
 	switch kind {
 	case state.DNSCloudflare:
-		p.Secret = r.secretOf(c.has("token"))
+		p.Secret = r.readSecretName(c.has("token"))
 	case state.DNSUpdate:
-		p.Secret, p.Server = r.secretOf(c.has("key")), r.nameServer(c.has("server"))
+		p.Secret, p.Server = r.readSecretName(c.has("key")), r.readNameServer(c.has("server"))
 		p.Algorithm = r.oneOf(c.has("algorithm"), tsigAlgorithms, tsigAlgorithms[0], "there is no algorithm %q for TSIG")
 		name, ok := r.stringOf(c.has("key_name"), "isonomia")
-		if p.KeyName = strings.ToLower(strings.TrimSuffix(name, ".")); ok && (!isTSIGKeyName(p.KeyName) || len(name) > maxKeyName) {
+		if p.KeyName = strings.ToLower(strings.TrimSuffix(name, ".")); ok && (!isTSIGKeyName(p.KeyName) || len(name) > maxTSIGKeyNameBytes) {
 			r.rep.fail(c.has("key_name").expr.Range(), "Write the name that the TSIG key has in the name server's configuration.", "%.80q cannot be the name of a TSIG key", name)
 		}
 	case state.DNSByHook:
@@ -106,7 +106,7 @@ func (r *reader) dnsProvider(c content, kind state.DNSProviderKind) state.DNSPro
 		if p.Hook, ok = r.stringOf(c.has("hook"), "zone"); ok {
 			checkName(r.rep, "DNS hook", located{p.Hook, c.has("hook").expr.Range()})
 		}
-		for _, x := range r.pairsWithSecrets(c.has("env")) {
+		for _, x := range r.readMapWithSecrets(c.has("env")) {
 			if p.Env == nil {
 				p.Env = map[string]string{}
 			}
@@ -116,10 +116,10 @@ func (r *reader) dnsProvider(c content, kind state.DNSProviderKind) state.DNSPro
 	return p
 }
 
-const maxKeyName = 253 // bytes, as for any name in DNS
+const maxTSIGKeyNameBytes = 253 // the limit for any DNS name
 
-// nameServer reads HOST or HOST:PORT, and returns the latter.
-func (r *reader) nameServer(a *attribute) string {
+// readNameServer reads HOST or HOST:PORT, and returns HOST:PORT.
+func (r *reader) readNameServer(a *attribute) string {
 	text, ok := r.stringOf(a, "ns1.example.org")
 	if !ok {
 		return ""
@@ -142,8 +142,8 @@ func (r *reader) nameServer(a *attribute) string {
 	return ""
 }
 
-// floatingAddresses returns the addresses in their usual form, sorted.
-func (r *reader) floatingAddresses(a *attribute) (addresses []string) {
+// readFloatingAddresses reads an ingress's floating IP addresses, and returns them sorted and in canonical form.
+func (r *reader) readFloatingAddresses(a *attribute) (addresses []string) {
 	for _, x := range r.stringsOf(a, nil) {
 		ip, err := netip.ParseAddr(x.text)
 		if err != nil || !ip.IsGlobalUnicast() || ip.Zone() != "" {
@@ -153,8 +153,8 @@ func (r *reader) floatingAddresses(a *attribute) (addresses []string) {
 		addresses = append(addresses, ip.Unmap().String())
 	}
 	slices.Sort(addresses)
-	if addresses = slices.Compact(addresses); len(addresses) > maxFloating {
-		r.rep.fail(a.expr.Range(), "One IPv4 address and one IPv6 address are enough.", "an ingress has at most %d floating addresses", maxFloating)
+	if addresses = slices.Compact(addresses); len(addresses) > maxFloatingAddresses {
+		r.rep.fail(a.expr.Range(), "One IPv4 address and one IPv6 address are enough.", "an ingress has at most %d floating addresses", maxFloatingAddresses)
 	}
 	return addresses
 }

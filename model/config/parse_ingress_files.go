@@ -11,8 +11,8 @@ import (
 	"github.com/isonomia-mesh/isonomia/model/types"
 )
 
-// staticFiles reads files = "PACKAGE/PATH", and its fallback.
-func (p *parser) staticFiles(c content, out *state.IngressPath) {
+// readStaticFiles reads the attributes files = "PACKAGE/PATH" and fallback of an ingress path.
+func (p *parser) readStaticFiles(c content, out *state.IngressPath) {
 	a := c.has("files")
 	text, ok := p.read.stringOf(a, "assets/public")
 	if !ok {
@@ -26,13 +26,13 @@ func (p *parser) staticFiles(c content, out *state.IngressPath) {
 		p.rep.fail(d.instancesAt, "Remove instances.", "an ingress serves the files of package %q, so all nodes need that package", name)
 	}
 	out.Backends = []state.IngressBackend{{Service: name, Weight: 1}}
-	out.Files = &state.IngressFiles{Root: p.read.innerPath(a, root), At: out.Prefix}
+	out.Files = &state.IngressFiles{Root: p.read.cleanPathInsidePackage(a, root), At: out.Prefix}
 	if fallback, ok := p.read.stringOf(c.has("fallback"), "index.html"); ok {
-		out.Files.Fallback = p.read.innerPath(c.has("fallback"), strings.TrimPrefix(fallback, "/"))
+		out.Files.Fallback = p.read.cleanPathInsidePackage(c.has("fallback"), strings.TrimPrefix(fallback, "/"))
 	}
 }
 
-func (r *reader) innerPath(a *attribute, written string) string {
+func (r *reader) cleanPathInsidePackage(a *attribute, written string) string {
 	clean := path.Clean(written)
 	if !fs.ValidPath(clean) {
 		r.rep.fail(a.expr.Range(), fmt.Sprintf(`Write %s without "..".`, a.name), "the path %.100q leads out of its directory", written)
@@ -40,8 +40,7 @@ func (r *reader) innerPath(a *attribute, written string) string {
 	return clean
 }
 
-// isServed reports whether an ingress leads to a service.
-func (m *Model) isServed(service string) bool {
+func (m *Model) isIngressBackend(service string) bool {
 	return slices.ContainsFunc(m.Ingresses, func(in Ingress) bool {
 		return slices.ContainsFunc(in.Backends(), func(b state.IngressBackend) bool { return b.Service == service })
 	})

@@ -8,20 +8,20 @@ import (
 	"github.com/isonomia-mesh/isonomia/model/state"
 )
 
-// optionOff switches off what a path would inherit. An empty text does not, because a variable that is not set gives one.
+// optionOff disables an option that a path would otherwise inherit. An empty string does not, because an unset variable evaluates to "".
 const optionOff = "off"
 
-func (r *reader) hairpin(a *attribute) state.Hairpin {
+func (r *reader) readHairpinMode(a *attribute) state.Hairpin {
 	switch {
 	case a == nil:
-		return "" // the plan decides
+		return "" // the planner chooses the default
 	case r.boolOf(a, false):
 		return state.HairpinOn
 	}
 	return state.HairpinOff
 }
 
-func (r *reader) affinity(a *attribute, inherited state.Affinity) state.Affinity {
+func (r *reader) readAffinity(a *attribute, inherited state.Affinity) state.Affinity {
 	text := r.oneOf(a, []string{string(state.AffinityCookie), string(state.AffinityAddress), optionOff}, string(inherited), "affinity cannot be %q")
 	if text == optionOff {
 		return ""
@@ -29,8 +29,8 @@ func (r *reader) affinity(a *attribute, inherited state.Affinity) state.Affinity
 	return state.Affinity(text)
 }
 
-func (r *reader) bufferRequests(a *attribute, inherited int64) int64 {
-	size := r.bodySize(a, optionOff, inherited)
+func (r *reader) readRequestBufferSize(a *attribute, inherited int64) int64 {
+	size := r.readBodySize(a, optionOff, inherited)
 	if a != nil && size > state.MaxBufferedRequest {
 		r.rep.fail(a.expr.Range(), fmt.Sprintf(`Write "%dMiB" or less. buffer_requests does not limit request bodies that have a Content-Length.`, state.MaxBufferedRequest>>20),
 			"buffer_requests is too large: a node must have room to buffer whole request bodies")
@@ -38,8 +38,8 @@ func (r *reader) bufferRequests(a *attribute, inherited int64) int64 {
 	return size
 }
 
-func (r *reader) requestHeaders(a *attribute, inherited map[string]string) map[string]string {
-	headers := r.headers(a, inherited)
+func (r *reader) readRequestHeaders(a *attribute, inherited map[string]string) map[string]string {
+	headers := r.readHeaders(a, inherited)
 	if a != nil && !httpguts.ValidHostHeader(headers["Host"]) {
 		r.rep.fail(a.expr.Range(), "Write only a host name, with or without a port.", "header Host cannot be %.100q", headers["Host"])
 	}

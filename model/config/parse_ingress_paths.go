@@ -21,30 +21,30 @@ import (
 )
 
 const (
-	maxWeight          = 1_000_000
-	highestMaxRequests = 100_000
-	permanentRedirect  = 308
-	protocolGRPC       = "grpc" // another name for h2c
-	destinationHint    = `Add service = "NAME", weights, files, upstream or redirect.`
+	maxBackendWeight       = 1_000_000
+	maxRequestsUpperBound  = 100_000
+	permanentRedirect      = 308
+	protocolGRPC           = "grpc" // another name for h2c
+	missingDestinationHint = `Add service = "NAME", weights, files, upstream or redirect.`
 )
 
-// ingressPaths reads the path blocks, and the ingress's own attributes as the path "/". Each inherits from the nearest
-// one that encloses it, so that a block for /admin/upload does not lose the password of /admin.
-func (p *parser) ingressPaths(b block, c content) (paths []state.IngressPath) {
+// readIngressPaths reads the path blocks, and the ingress's own attributes as the path "/". Each path inherits from the nearest enclosing path, so
+// that a block for /admin/upload keeps the password of /admin.
+func (p *parser) readIngressPaths(b block, c content) (paths []state.IngressPath) {
 	if len(c.blocks) > maxIngressPaths {
 		p.rep.fail(b.at, "Use fewer path blocks, and let a service route the requests to the individual paths.", "%s has more than %d paths", c.what, maxIngressPaths)
 		return nil
 	}
-	root, seen := p.ingressPath(c, state.IngressPath{Prefix: "/", Protocol: state.UpstreamHTTP}), map[string]hcl.Range{}
+	root, seen := p.readIngressPath(c, state.IngressPath{Prefix: "/", Protocol: state.UpstreamHTTP}), map[string]hcl.Range{}
 	if hasDestination(c) {
 		paths, seen[`path "/"`] = append(paths, root), b.at
 	} else if len(c.blocks) == 0 {
-		p.rep.fail(b.at, destinationHint, "%s leads nowhere", c.what)
+		p.rep.fail(b.at, missingDestinationHint, "%s leads nowhere", c.what)
 	}
-	for _, inner := range p.read.pathBlocks(c.blocks) {
+	for _, inner := range p.read.readPathBlocks(c.blocks) {
 		inherited, own := root, inner.content
 		for _, outer := range paths {
-			if !outer.Exact && covers(outer, inner.prefix) {
+			if !outer.Exact && ingressPathMatches(outer, inner.prefix) {
 				inherited = outer
 			}
 		}
@@ -52,21 +52,21 @@ func (p *parser) ingressPaths(b block, c content) (paths []state.IngressPath) {
 		switch {
 		case hasDestination(own):
 		case len(inherited.Backends) == 0 && inherited.Upstream == "":
-			p.rep.fail(inner.at, destinationHint, "%s leads nowhere", own.what)
+			p.rep.fail(inner.at, missingDestinationHint, "%s leads nowhere", own.what)
 		case inherited.StripPrefix:
-			p.rep.fail(inner.at, destinationHint, "%s cannot inherit its service from an outer path that has strip_prefix", own.what)
+			p.rep.fail(inner.at, missingDestinationHint, "%s cannot inherit its service from an outer path that has strip_prefix", own.what)
 		}
 		if firstOf(p.rep, seen, inner.block, own.what) {
-			paths = append(paths, p.ingressPath(own, inherited))
+			paths = append(paths, p.readIngressPath(own, inherited))
 		}
 	}
 	slices.SortFunc(paths, func(a, b state.IngressPath) int {
-		return cmp.Or(len(b.Prefix)-len(a.Prefix), strings.Compare(a.Prefix, b.Prefix), exactLast(b.Exact, a.Exact))
+		return cmp.Or(len(b.Prefix)-len(a.Prefix), strings.Compare(a.Prefix, b.Prefix), compareExactPathsLast(b.Exact, a.Exact))
 	})
 	return paths
 }
 
-// pathBlock is a path block that has not inherited yet.
+// pathBlock is a path block of an ingress, before it inherits settings from enclosing paths.
 type pathBlock struct {
 	block
 	content content
@@ -74,21 +74,23 @@ type pathBlock struct {
 	exact   bool
 }
 
-// pathBlocks returns each block after those that enclose it.
-func (r *reader) pathBlocks(blocks []block) (all []pathBlock) {
+// readPathBlocks returns the path blocks, sorted so that each comes after the paths that enclose it.
+func (r *reader) readPathBlocks(blocks []block) (all []pathBlock) {
 	for _, b := range blocks {
-		one := pathBlock{block: b, prefix: r.pathPrefix(b.name)}
+		one := pathBlock{block: b, prefix: r.readPathPrefix(b.name)}
 		one.content = r.content(b.body, shape("path", fmt.Sprintf("path %q", one.prefix)))
 		if one.exact = r.boolOf(one.content.has("exact"), false); one.exact {
 			one.prefix, one.content.what = b.name.text, fmt.Sprintf("exact path %q", b.name.text)
 		}
 		all = append(all, one)
 	}
-	slices.SortStableFunc(all, func(a, b pathBlock) int { return cmp.Or(len(a.prefix)-len(b.prefix), exactLast(a.exact, b.exact)) })
+	slices.SortStableFunc(all, func(a, b pathBlock) int {
+		return cmp.Or(len(a.prefix)-len(b.prefix), compareExactPathsLast(a.exact, b.exact))
+	})
 	return all
 }
 
-func exactLast(a, b bool) int {
+func compareExactPathsLast(a, b bool) int {
 	rank := map[bool]int{true: 1}
 	return rank[a] - rank[b]
 }
@@ -97,46 +99,46 @@ func hasDestination(c content) bool {
 	return cmp.Or(c.has("service"), c.has("weights"), c.has("redirect"), c.has("files"), c.has("upstream")) != nil
 }
 
-func (r *reader) pathPrefix(label located) string {
+func (r *reader) readPathPrefix(label located) string {
 	prefix := cmp.Or(strings.TrimSuffix(label.text, "/"), label.text)
-	if !path.IsAbs(prefix) || path.Clean(prefix) != prefix || strings.ContainsAny(prefix, `*?#%\;`) || strings.ContainsFunc(prefix, isBlankOrHidden) {
+	if !path.IsAbs(prefix) || path.Clean(prefix) != prefix || strings.ContainsAny(prefix, `*?#%\;`) || strings.ContainsFunc(prefix, isSpaceOrUnprintable) {
 		r.rep.fail(label.at, `Write path "/api", without patterns or escapes: the block matches /api and all paths below it.`, "%.100q cannot be a path", label.text)
 	}
 	return prefix
 }
 
-func isBlankOrHidden(r rune) bool { return r == ' ' || !unicode.IsPrint(r) }
+func isSpaceOrUnprintable(r rune) bool { return r == ' ' || !unicode.IsPrint(r) }
 
-// ingressPath returns out with the attributes that c has.
-func (p *parser) ingressPath(c content, out state.IngressPath) state.IngressPath {
+// readIngressPath returns out, the inherited settings, overridden by the attributes in c.
+func (p *parser) readIngressPath(c content, out state.IngressPath) state.IngressPath {
 	r := p.read
-	p.destination(c, &out)
-	r.upstreamProtocol(c, &out)
-	out.Auth = p.forwardAuth(c, out.Auth)
-	out.Affinity = r.affinity(c.has("affinity"), out.Affinity)
+	p.readPathDestination(c, &out)
+	r.readUpstreamProtocol(c, &out)
+	out.Auth = p.readForwardAuth(c, out.Auth)
+	out.Affinity = r.readAffinity(c.has("affinity"), out.Affinity)
 	out.Compress = r.boolOf(c.has("compress"), out.Compress)
-	out.BufferRequests = r.bufferRequests(c.has("buffer_requests"), out.BufferRequests)
+	out.BufferRequests = r.readRequestBufferSize(c.has("buffer_requests"), out.BufferRequests)
 	out.BufferUploads = r.boolOf(c.has("buffer_uploads"), out.BufferUploads)
-	out.MaxRequests = r.intOf(c.has("max_requests"), 0, highestMaxRequests, out.MaxRequests)
-	out.RequestHeaders = r.requestHeaders(c.has("request_headers"), out.RequestHeaders)
+	out.MaxRequests = r.intOf(c.has("max_requests"), 0, maxRequestsUpperBound, out.MaxRequests)
+	out.RequestHeaders = r.readRequestHeaders(c.has("request_headers"), out.RequestHeaders)
 	out.StripPrefix = r.boolOf(c.has("strip_prefix"), false)
 	out.IdleTimeout = r.durationOf(c.has("idle_timeout"), time.Second, 24*time.Hour, out.IdleTimeout)
-	out.MaxBody = r.bodySize(c.has("max_body"), "unlimited", out.MaxBody)
-	out.Headers = r.headers(c.has("headers"), out.Headers)
+	out.MaxBody = r.readBodySize(c.has("max_body"), "unlimited", out.MaxBody)
+	out.Headers = r.readHeaders(c.has("headers"), out.Headers)
 	if a := c.has("allow"); a != nil {
-		out.Allow = r.networks(a)
-		r.refuseEmpty(a, out.Allow, `List at least one address or network, or write ["all"].`)
+		out.Allow = r.readIPNetworks(a)
+		r.rejectEmptyList(a, out.Allow, `List at least one address or network, or write ["all"].`)
 	}
 	if a := c.has("basic_auth"); a != nil {
-		out.BasicAuth = r.basicAuth(a)
+		out.BasicAuth = r.readBasicAuth(a)
 	}
 	return out
 }
 
-func (p *parser) destination(c content, out *state.IngressPath) {
+func (p *parser) readPathDestination(c content, out *state.IngressPath) {
 	r := p.read
 	if hasDestination(c) {
-		if out.Upstream != "" { // its URL has chosen the protocol
+		if out.Upstream != "" { // the inherited protocol came from the upstream URL that is being replaced
 			out.Protocol = state.UpstreamHTTP
 		}
 		out.Backends, out.Redirect, out.RedirectStatus = nil, "", 0
@@ -148,35 +150,35 @@ func (p *parser) destination(c content, out *state.IngressPath) {
 	switch {
 	case c.has("redirect") != nil:
 		r.refuseBeside(c, "redirect", "service", "weights", "port", "strip_prefix", "files", "upstream")
-		out.Redirect, out.RedirectStatus = r.redirect(c.has("redirect")), r.redirectStatus(c.has("redirect_status"))
+		out.Redirect, out.RedirectStatus = r.readRedirectTarget(c.has("redirect")), r.readRedirectStatus(c.has("redirect_status"))
 	case c.has("redirect_status") != nil:
 		p.rep.fail(c.has("redirect_status").nameAt, "Add redirect, or remove redirect_status.", "redirect_status needs redirect")
 	case c.has("files") != nil:
 		r.refuseBeside(c, "files", "service", "weights", "port", "strip_prefix", "upstream")
-		p.staticFiles(c, out)
+		p.readStaticFiles(c, out)
 	case c.has("upstream") != nil:
 		r.refuseBeside(c, "upstream", "service", "weights", "port")
-		r.upstream(c.has("upstream"), out)
+		r.readUpstreamURL(c.has("upstream"), out)
 	case c.has("weights") != nil:
 		r.refuseBeside(c, "weights", "service")
-		out.Backends = p.weights(c.has("weights"), c.has("port"))
+		out.Backends = p.readBackendWeights(c.has("weights"), c.has("port"))
 	case c.has("service") != nil:
 		if name, ok := r.stringOf(c.has("service"), "web"); ok {
-			out.Backends = []state.IngressBackend{{Service: name, Port: p.backendPort(located{name, c.has("service").expr.Range()}, c.has("port")), Weight: 1}}
+			out.Backends = []state.IngressBackend{{Service: name, Port: p.chooseBackendPort(located{name, c.has("service").expr.Range()}, c.has("port")), Weight: 1}}
 		}
 	case c.has("port") != nil:
 		p.rep.fail(c.has("port").nameAt, `Add service = "NAME".`, "the attribute port needs the attribute service or weights in the same block")
 	}
 }
 
-func (p *parser) weights(a, port *attribute) (backends []state.IngressBackend) {
+func (p *parser) readBackendWeights(a, port *attribute) (backends []state.IngressBackend) {
 	before := p.rep.count()
 	for _, x := range p.read.pairsOf(a) {
 		weight, err := strconv.Atoi(x.value.text)
-		if err != nil || weight < 0 || weight > maxWeight {
-			p.rep.fail(x.value.at, fmt.Sprintf("Use a whole number from 0 to %d.", maxWeight), "a weight cannot be %q", x.value.text)
+		if err != nil || weight < 0 || weight > maxBackendWeight {
+			p.rep.fail(x.value.at, fmt.Sprintf("Use a whole number from 0 to %d.", maxBackendWeight), "a weight cannot be %q", x.value.text)
 		}
-		if name := p.backendPort(x.key, port); weight > 0 {
+		if name := p.chooseBackendPort(x.key, port); weight > 0 {
 			backends = append(backends, state.IngressBackend{Service: x.key.text, Port: name, Weight: weight})
 		}
 	}
@@ -187,8 +189,8 @@ func (p *parser) weights(a, port *attribute) (backends []state.IngressBackend) {
 	return backends
 }
 
-// backendPort returns the port that gets a service's requests: the given one, the only one, or "http".
-func (p *parser) backendPort(service located, given *attribute) string {
+// chooseBackendPort returns the port that receives a service's requests: the given port, the service's only port, or "http".
+func (p *parser) chooseBackendPort(service located, given *attribute) string {
 	d := p.services[service.text]
 	if d == nil {
 		p.rep.fail(service.at, suggest.WayOut(service.text, p.serviceNames(), "Add the service to the model."), "there is no service %q", service.text)
@@ -217,12 +219,12 @@ func tcpPorts(d *serviceDecl) (names []string) {
 	return names
 }
 
-func (r *reader) redirect(a *attribute) string {
+func (r *reader) readRedirectTarget(a *attribute) string {
 	text, ok := r.stringOf(a, "https://example.org")
 	if !ok {
 		return ""
 	}
-	if u, err := url.Parse(text); err == nil && !strings.ContainsAny(text, `?#\`) && !strings.ContainsFunc(text, isBlankOrHidden) {
+	if u, err := url.Parse(text); err == nil && !strings.ContainsAny(text, `?#\`) && !strings.ContainsFunc(text, isSpaceOrUnprintable) {
 		if path.IsAbs(text) && !strings.HasPrefix(text, "//") {
 			return u.String()
 		}
@@ -235,7 +237,7 @@ func (r *reader) redirect(a *attribute) string {
 	return ""
 }
 
-func (r *reader) redirectStatus(a *attribute) int {
+func (r *reader) readRedirectStatus(a *attribute) int {
 	status := r.intOf(a, 301, permanentRedirect, permanentRedirect)
 	if status >= 304 && status <= 306 {
 		r.rep.fail(a.expr.Range(), "Use 301, 302, 303, 307 or 308.", "%d is not the status of a redirect", status)
@@ -243,8 +245,8 @@ func (r *reader) redirectStatus(a *attribute) int {
 	return status
 }
 
-// bodySize returns 0 for the word none.
-func (r *reader) bodySize(a *attribute, none string, otherwise int64) int64 {
+// readBodySize reads a size in bytes. It returns 0 if the value is the keyword none, and otherwise if the attribute is absent.
+func (r *reader) readBodySize(a *attribute, none string, otherwise int64) int64 {
 	text, ok := r.stringOf(a, "10MiB")
 	if !ok {
 		return otherwise
@@ -253,20 +255,20 @@ func (r *reader) bodySize(a *attribute, none string, otherwise int64) int64 {
 		return 0
 	}
 	n, err := quantity.Parse(text)
-	if err != nil || n < quantity.Milli || strings.HasSuffix(text, "m") { // nginx's megabytes would be thousandths
+	if err != nil || n < quantity.Milli || strings.HasSuffix(text, "m") { // reject the suffix "m": nginx users mean megabytes, but it parses as thousandths
 		r.rep.fail(a.expr.Range(), fmt.Sprintf(`Write "512KiB", "10MiB" or %q.`, none), "%s = %q is no size", a.name, text)
 	}
 	return n / quantity.Milli
 }
 
-func (r *reader) headers(a *attribute, inherited map[string]string) map[string]string {
+func (r *reader) readHeaders(a *attribute, inherited map[string]string) map[string]string {
 	if a == nil {
 		return inherited
 	}
 	out := map[string]string{}
 	maps.Copy(out, inherited)
 	for _, x := range r.pairsOf(a) {
-		name := r.headerName(x.key)
+		name := r.readHeaderName(x.key)
 		if out[name] = strings.TrimSpace(x.value.text); !httpguts.ValidHeaderFieldValue(out[name]) {
 			r.rep.fail(x.value.at, "Write the header's value on one line.", "header %s has a control character", name)
 		}
@@ -274,7 +276,7 @@ func (r *reader) headers(a *attribute, inherited map[string]string) map[string]s
 	return out
 }
 
-func (r *reader) headerName(written located) string {
+func (r *reader) readHeaderName(written located) string {
 	name := canonicalHeader(written.text)
 	switch {
 	case !httpguts.ValidHeaderFieldName(name):
@@ -285,7 +287,7 @@ func (r *reader) headerName(written located) string {
 	return name
 }
 
-// canonicalHeader spells a name as net/http does, which a pure package cannot import.
+// canonicalHeader capitalizes a header name as net/http does. This package cannot import net/http, because it must be free of I/O.
 func canonicalHeader(name string) string {
 	words := strings.Split(strings.ToLower(name), "-")
 	for i, word := range words {
@@ -296,14 +298,14 @@ func canonicalHeader(name string) string {
 	return strings.Join(words, "-")
 }
 
-func (r *reader) basicAuth(a *attribute) map[string]string {
+func (r *reader) readBasicAuth(a *attribute) map[string]string {
 	users := map[string]string{}
-	for _, x := range r.pairsWithSecrets(a) {
+	for _, x := range r.readMapWithSecrets(a) {
 		user := x.key.text
-		if user == "" || strings.Contains(user, ":") || strings.ContainsFunc(user, isBlankOrHidden) || len(state.SecretsIn(user)) > 0 {
+		if user == "" || strings.Contains(user, ":") || strings.ContainsFunc(user, isSpaceOrUnprintable) || len(state.SecretsIn(user)) > 0 {
 			r.rep.fail(x.key.at, "Write the user name literally, without colons or spaces.", "%q cannot be the name of a user", user)
 		}
-		users[user] = r.secretName("a password", x.value)
+		users[user] = r.requireSecretReference("a password", x.value)
 	}
 	return users
 }
@@ -314,11 +316,11 @@ func redirectsToItself(in state.Ingress, from state.IngressPath) bool {
 	if err != nil || from.Redirect == "" || to.Host != "" && (!slices.Contains(in.Hosts, to.Host) || to.Scheme == "https" && in.TLS.Mode == state.TLSOff) {
 		return false
 	}
-	i := slices.IndexFunc(in.Paths, func(p state.IngressPath) bool { return covers(p, cmp.Or(to.Path, "/")) })
+	i := slices.IndexFunc(in.Paths, func(p state.IngressPath) bool { return ingressPathMatches(p, cmp.Or(to.Path, "/")) })
 	return i >= 0 && in.Paths[i].Label() == from.Label()
 }
 
-func covers(p state.IngressPath, below string) bool {
+func ingressPathMatches(p state.IngressPath, below string) bool {
 	if p.Exact {
 		return below == p.Prefix
 	}

@@ -22,7 +22,7 @@ type serverURL struct {
 
 func parseServerURL(text string) (server serverURL, ok bool) {
 	u, err := url.Parse(text)
-	if err != nil || u.User != nil || u.Fragment != "" || strings.ContainsFunc(text, isBlankOrHidden) {
+	if err != nil || u.User != nil || u.Fragment != "" || strings.ContainsFunc(text, isSpaceOrUnprintable) {
 		return server, false
 	}
 	usual := map[string]int{"http": state.HTTPPort, "https": state.HTTPSPort}[u.Scheme]
@@ -40,13 +40,13 @@ func parseServerURL(text string) (server serverURL, ok bool) {
 	return server, err == nil && !strings.HasPrefix(host, "*")
 }
 
-func (r *reader) upstream(a *attribute, out *state.IngressPath) {
+func (r *reader) readUpstreamURL(a *attribute, out *state.IngressPath) {
 	text, ok := r.stringOf(a, "http://192.168.1.7:8123")
 	if !ok {
 		return
 	}
 	server, ok := parseServerURL(text)
-	if !ok || server.uri != "/" { // the text may have a password
+	if !ok || server.uri != "/" { // the message omits the URL, which may contain a password
 		r.rep.fail(a.expr.Range(), `Write "http://192.168.1.7:8123" or "https://nas.lan", without a path or a login.`, "upstream is not the URL of a server")
 	}
 	if out.Upstream, out.Protocol = server.address, state.UpstreamHTTP; server.https {
@@ -54,8 +54,8 @@ func (r *reader) upstream(a *attribute, out *state.IngressPath) {
 	}
 }
 
-// upstreamProtocol reads what the destination of a path speaks, and how its certificate is checked.
-func (r *reader) upstreamProtocol(c content, out *state.IngressPath) {
+// readUpstreamProtocol reads the protocol of a path's backend, and how the backend's certificate is verified.
+func (r *reader) readUpstreamProtocol(c content, out *state.IngressPath) {
 	hadTLS := out.Protocol == state.UpstreamHTTPS
 	protocols := []string{string(state.UpstreamHTTP), string(state.UpstreamHTTPS), string(state.UpstreamH2C), protocolGRPC}
 	if out.Protocol = state.UpstreamProtocol(r.oneOf(c.has("protocol"), protocols, string(out.Protocol), "protocol cannot be %q")); out.Protocol == protocolGRPC {
@@ -65,17 +65,17 @@ func (r *reader) upstreamProtocol(c content, out *state.IngressPath) {
 	switch {
 	case out.Upstream != "" && hasTLS != hadTLS:
 		r.rep.fail(c.has("protocol").nameAt, "Remove protocol.", "the protocol attribute contradicts the URL in upstream")
-	case given != nil && !(hasTLS && hasDestination(c)): // else a path with its own server would silently go without it
+	case given != nil && !(hasTLS && hasDestination(c)): // require it next to the backend, or a nested path with its own backend would silently lose the setting
 		r.rep.fail(given.nameAt, `Put this attribute beside an upstream with https://, or beside a service with protocol = "https".`, "%s needs a server with HTTPS", given.name)
 	case !hasTLS:
 		out.UpstreamTLS = nil
 	case out.UpstreamTLS == nil:
-		out.UpstreamTLS = r.upstreamTLS(c, out.Upstream != "")
+		out.UpstreamTLS = r.readUpstreamTLS(c, out.Upstream != "")
 	}
 }
 
-// upstreamTLS checks a service's certificate only on request: the way there is the cluster's own.
-func (r *reader) upstreamTLS(c content, outside bool) *state.UpstreamTLS {
+// readUpstreamTLS reads the backend's TLS settings. A service's certificate is verified only on request, as that traffic stays in the cluster.
+func (r *reader) readUpstreamTLS(c content, outside bool) *state.UpstreamTLS {
 	ca, hasCA := r.stringOf(c.has("upstream_ca"), "-----BEGIN CERTIFICATE-----...")
 	if hasCA && (!strings.Contains(ca, "-----BEGIN CERTIFICATE-----") || strings.Contains(ca, "PRIVATE KEY")) {
 		r.rep.fail(c.has("upstream_ca").nameAt, `Write upstream_ca = file("ca.pem").`, "upstream_ca must be certificates in PEM format, without a private key")
@@ -84,11 +84,11 @@ func (r *reader) upstreamTLS(c content, outside bool) *state.UpstreamTLS {
 	return &state.UpstreamTLS{CA: ca, Name: name, Unverified: !r.boolOf(c.has("upstream_verify"), outside || hasCA)}
 }
 
-func (p *parser) forwardAuth(c content, auth *state.ForwardAuth) *state.ForwardAuth {
+func (p *parser) readForwardAuth(c content, auth *state.ForwardAuth) *state.ForwardAuth {
 	if text, ok := p.read.stringOf(c.has("forward_auth"), "auth/verify"); text == optionOff {
 		auth = nil
 	} else if ok {
-		own := p.authServer(located{text, c.has("forward_auth").expr.Range()})
+		own := p.parseAuthServer(located{text, c.has("forward_auth").expr.Range()})
 		if auth != nil {
 			own.Headers = auth.Headers
 		}
@@ -105,13 +105,13 @@ func (p *parser) forwardAuth(c content, auth *state.ForwardAuth) *state.ForwardA
 	own := *auth
 	own.Headers = nil
 	for _, name := range p.read.stringsOf(a, nil) {
-		own.Headers = append(own.Headers, p.read.headerName(name))
+		own.Headers = append(own.Headers, p.read.readHeaderName(name))
 	}
 	return &own
 }
 
-// authServer reads SERVICE[:PORT]/PATH, or a URL.
-func (p *parser) authServer(written located) state.ForwardAuth {
+// parseAuthServer parses the value of forward_auth: SERVICE[:PORT]/PATH, or a URL.
+func (p *parser) parseAuthServer(written located) state.ForwardAuth {
 	if server, ok := parseServerURL(written.text); ok {
 		if host, _, _ := strings.Cut(server.address, ":"); p.services[host] != nil {
 			p.rep.fail(written.at, fmt.Sprintf("Write %q.", host+server.uri), "a URL in forward_auth refers to a server outside the system, but %s is a service of the system", host)
@@ -126,7 +126,7 @@ func (p *parser) authServer(written located) state.ForwardAuth {
 	}
 	name, port, hasPort := strings.Cut(authority, ":")
 	if d := p.services[name]; d == nil || !hasPort {
-		port = p.backendPort(located{name, written.at}, nil)
+		port = p.chooseBackendPort(located{name, written.at}, nil)
 	} else if ports := tcpPorts(d); !slices.Contains(ports, port) {
 		p.rep.fail(written.at, suggest.WayOut(port, ports, "Write the name of one of the service's ports."), "service %q has no TCP port %.100q", name, port)
 	}

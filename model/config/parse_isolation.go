@@ -21,31 +21,31 @@ const (
 )
 
 const (
-	maxHostname = 64
-	maxAccount  = 256
+	maxContainerHostnameLength = 64
+	maxAccountNameLength       = 256
 )
 
 var (
-	containerOnly = []string{"hostname", "extra_hosts", "init", "read_only", "tty", "tmpfs", "shm_size", "memory_limit", "cores_limit", "sysctls", "ulimits", "groups", "drop_capabilities", "no_new_privileges", "path_owners", "local_time", "create_paths",
+	containerOnlyAttributes = []string{"hostname", "extra_hosts", "init", "read_only", "tty", "tmpfs", "shm_size", "memory_limit", "cores_limit", "sysctls", "ulimits", "groups", "drop_capabilities", "no_new_privileges", "path_owners", "local_time", "create_paths",
 		"devices", "privileged", "seccomp", "host_network", "network_of"}
 	ulimitNames  = []string{"as", "core", "cpu", "data", "fsize", "locks", "memlock", "msgqueue", "nice", "nofile", "nproc", "rss", "rtprio", "rttime", "sigpending", "stack"}
 	tmpfsOptions = []string{"size", "mode", "uid", "gid", "nr_inodes", "ro", "rw", "exec", "noexec", "suid", "nosuid", "dev", "nodev", "noatime", "relatime", "strictatime"}
-	// ownSysctls are the prefixes of the settings that the kernel keeps for each namespace.
-	ownSysctls = []string{"net.", "fs.mqueue.", "kernel.msg", "kernel.sem", "kernel.shm"}
+	// namespacedSysctlPrefixes lists the sysctls that the kernel keeps per namespace, and that a container may therefore set.
+	namespacedSysctlPrefixes = []string{"net.", "fs.mqueue.", "kernel.msg", "kernel.sem", "kernel.shm"}
 )
 
 // IsContainer reports whether the service has isolation = "container".
 func (s *Service) IsContainer() bool { return s.Run != nil && s.Run.Launch.Container.Enabled }
 
-func (r *reader) isolation(d *serviceDecl, a *attribute) {
+func (r *reader) readIsolation(d *serviceDecl, a *attribute) {
 	d.isContainer = r.oneOf(a, []string{isolationProcess, isolationContainer}, "", "isolation cannot be %q") == isolationContainer
 	if d.isContainer && !d.HasImage() && !d.badType {
 		r.rep.fail(a.nameAt, imageHint, "service %q needs an image to be a container", d.Name)
 	}
 }
 
-// asContainer completes a service with an image, after its blocks were read.
-func (r *reader) asContainer(d *serviceDecl) {
+// finishContainer applies and checks the container isolation of an image service, after all its blocks have been read.
+func (r *reader) finishContainer(d *serviceDecl) {
 	d.Run.Launch.Container.Enabled = d.isContainer
 	for _, port := range d.Ports {
 		if d.isContainer && port.Handed {
@@ -54,10 +54,10 @@ func (r *reader) asContainer(d *serviceDecl) {
 	}
 }
 
-// containerRun reads the attributes of run that only a container has, or that mean something else for one.
-func (r *reader) containerRun(d *serviceDecl, c content) {
+// readContainerSettings reads the attributes of the run block that apply only to containers, or have a different meaning for them.
+func (r *reader) readContainerSettings(d *serviceDecl, c content) {
 	if !d.isContainer {
-		for _, name := range containerOnly {
+		for _, name := range containerOnlyAttributes {
 			if a := c.has(name); a != nil {
 				r.rep.fail(a.nameAt, `Add isolation = "container" to the service.`, "%s is only for containers", name)
 			}
@@ -68,38 +68,38 @@ func (r *reader) containerRun(d *serviceDecl, c content) {
 		r.rep.fail(a.nameAt, `Remove tmp. For a /tmp in memory, write tmpfs = ["/tmp"].`, "a container always has its own /tmp")
 	}
 	d.Run.Launch.Container = state.Container{
-		User:             r.containerUser(c.has("user")),
-		Groups:           r.eachLine(c.has("groups"), r.account),
-		Hostname:         r.containerHostname(c.has("hostname")),
-		ExtraHosts:       r.eachLine(c.has("extra_hosts"), r.extraHost),
+		User:             r.readContainerUser(c.has("user")),
+		Groups:           r.readListAsLines(c.has("groups"), r.readUserOrGroup),
+		Hostname:         r.readContainerHostname(c.has("hostname")),
+		ExtraHosts:       r.readListAsLines(c.has("extra_hosts"), r.readExtraHost),
 		Init:             r.boolOf(c.has("init"), false),
 		ReadOnly:         r.boolOf(c.has("read_only"), false),
 		TTY:              r.boolOf(c.has("tty"), false),
-		Tmpfs:            r.eachLine(c.has("tmpfs"), r.tmpfs),
+		Tmpfs:            r.readListAsLines(c.has("tmpfs"), r.readTmpfsMount),
 		ShmSize:          r.memory(c.has("shm_size")),
 		MemoryLimit:      r.memory(c.has("memory_limit")),
-		CoresLimit:       r.cores(c.has("cores_limit")),
-		Sysctls:          sortedLines(r.pairsOf(c.has("sysctls")), r.sysctl),
-		Ulimits:          sortedLines(r.pairsOf(c.has("ulimits")), r.ulimit),
-		Capabilities:     r.eachLine(c.has("capabilities"), r.capabilityOrAll),
-		DropCapabilities: r.eachLine(c.has("drop_capabilities"), r.capabilityOrAll),
+		CoresLimit:       r.readMillicores(c.has("cores_limit")),
+		Sysctls:          sortedLines(r.pairsOf(c.has("sysctls")), r.readSysctl),
+		Ulimits:          sortedLines(r.pairsOf(c.has("ulimits")), r.readUlimit),
+		Capabilities:     r.readListAsLines(c.has("capabilities"), r.readCapabilityOrAll),
+		DropCapabilities: r.readListAsLines(c.has("drop_capabilities"), r.readCapabilityOrAll),
 		NoNewPrivileges:  r.boolOf(c.has("no_new_privileges"), false),
 	}
 }
 
-// onNode returns an attribute that asks for something of the node; nil for a container, where it does not.
-func (d *serviceDecl) onNode(a *attribute) *attribute {
+// unlessContainer returns a, or nil for a container. It filters attributes that request something from the node only for a plain process.
+func (d *serviceDecl) unlessContainer(a *attribute) *attribute {
 	if d.isContainer {
 		return nil
 	}
 	return a
 }
 
-func (r *reader) eachLine(a *attribute, read func(located) string) string {
+func (r *reader) readListAsLines(a *attribute, read func(located) string) string {
 	return sortedLines(r.stringsOf(a, nil), read)
 }
 
-// sortedLines makes a list of state.Container. It is sorted so that another order restarts nothing.
+// sortedLines formats items as a newline-separated list for state.Container. Sorting ensures that reordering the model restarts nothing.
 func sortedLines[T any](items []T, read func(T) string) string {
 	lines := make([]string, len(items))
 	for i, item := range items {
@@ -109,35 +109,35 @@ func sortedLines[T any](items []T, read func(T) string) string {
 	return strings.Join(slices.Compact(lines), "\n")
 }
 
-func (r *reader) containerUser(a *attribute) string {
+func (r *reader) readContainerUser(a *attribute) string {
 	user, ok := r.stringOf(a, "1000:1000")
 	if ok {
 		for _, part := range strings.SplitN(user, ":", 2) {
-			r.account(located{part, a.expr.Range()})
+			r.readUserOrGroup(located{part, a.expr.Range()})
 		}
 	}
 	return user
 }
 
-func (r *reader) account(x located) string {
+func (r *reader) readUserOrGroup(x located) string {
 	_, err := strconv.ParseUint(x.text, 10, 16)
 	badNumber := err != nil && strings.Trim(x.text, "-0123456789") == ""
-	if badNumber || len(x.text) > maxAccount || strings.ContainsAny(x.text, ":/ ") || strings.ContainsFunc(x.text, unicode.IsControl) {
+	if badNumber || len(x.text) > maxAccountNameLength || strings.ContainsAny(x.text, ":/ ") || strings.ContainsFunc(x.text, unicode.IsControl) {
 		r.rep.fail(x.at, "Write the name of a user or group that exists in the image, or a number from 0 to 65535.", "%.80q cannot be a user or a group of a container", x.text)
 	}
 	return x.text
 }
 
-func (r *reader) containerHostname(a *attribute) string {
+func (r *reader) readContainerHostname(a *attribute) string {
 	name, ok := r.stringOf(a, "queue")
-	if ok && (len(name) > maxHostname || !isDottedName(name)) {
+	if ok && (len(name) > maxContainerHostnameLength || !isDottedName(name)) {
 		r.rep.fail(a.expr.Range(), "Use 1 to 64 letters, digits, dots, hyphens and underscores.", "%.80q cannot be a hostname", name)
 	}
 	return name
 }
 
-// cores returns a number of cores in thousandths.
-func (r *reader) cores(a *attribute) int64 {
+// readMillicores reads a number of CPU cores, and returns it in thousandths.
+func (r *reader) readMillicores(a *attribute) int64 {
 	const least, most = quantity.Milli / 100, 10_000 * quantity.Milli
 	v, ok := r.value(a)
 	if !ok {
@@ -157,7 +157,7 @@ func isDottedName(s string) bool {
 	})
 }
 
-func (r *reader) tmpfs(x located) string {
+func (r *reader) readTmpfsMount(x located) string {
 	at, options, _ := strings.Cut(x.text, ":")
 	if !path.IsAbs(at) || path.Clean(at) == "/" || strings.ContainsFunc(x.text, unicode.IsControl) {
 		r.rep.fail(x.at, `Write a directory, with or without mount options: "/run", "/tmp:size=64m".`, "%.80q cannot be a tmpfs", x.text)
@@ -170,10 +170,10 @@ func (r *reader) tmpfs(x located) string {
 	return x.text
 }
 
-func (r *reader) sysctl(x pair) string {
+func (r *reader) readSysctl(x pair) string {
 	name := x.key.text
-	if !isDottedName(name) || !slices.ContainsFunc(ownSysctls, func(prefix string) bool { return strings.HasPrefix(name, prefix) }) {
-		r.rep.fail(x.key.at, "Set this sysctl on the nodes instead. A container can set only "+strings.Join(ownSysctls, "*, ")+"*.", "a container cannot set the sysctl %.80q", name)
+	if !isDottedName(name) || !slices.ContainsFunc(namespacedSysctlPrefixes, func(prefix string) bool { return strings.HasPrefix(name, prefix) }) {
+		r.rep.fail(x.key.at, "Set this sysctl on the nodes instead. A container can set only "+strings.Join(namespacedSysctlPrefixes, "*, ")+"*.", "a container cannot set the sysctl %.80q", name)
 	}
 	if x.value.text == "" || strings.ContainsAny(x.value.text, "\n\x00") {
 		r.rep.fail(x.value.at, `Write the value on one line, as in "1024".`, "the sysctl %.80q cannot be %.80q", name, x.value.text)
@@ -181,7 +181,7 @@ func (r *reader) sysctl(x pair) string {
 	return name + "=" + x.value.text
 }
 
-func (r *reader) ulimit(x pair) string {
+func (r *reader) readUlimit(x pair) string {
 	if !slices.Contains(ulimitNames, x.key.text) {
 		r.rep.fail(x.key.at, suggest.WayOut(x.key.text, ulimitNames, ""), "there is no ulimit %.80q", x.key.text)
 	}
@@ -194,7 +194,7 @@ func (r *reader) ulimit(x pair) string {
 	return fmt.Sprintf("%s %d %d", x.key.text, soft, hard)
 }
 
-func (r *reader) capabilityOrAll(x located) string {
+func (r *reader) readCapabilityOrAll(x located) string {
 	name, ok := rights.Capability(x.text)
 	if !ok && name != state.AllCapabilities {
 		r.rep.fail(x.at, suggest.WayOut(name, rights.Capabilities, ""), "there is no capability %q", x.text)

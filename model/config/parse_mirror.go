@@ -15,23 +15,23 @@ import (
 	"github.com/isonomia-mesh/isonomia/model/types"
 )
 
-// A model with mirrored states gets one more service, the disk on which they lie: see state.MirrorService.
+// If a model has mirrored volumes, the parser adds a service for the replicated disk that stores them: see state.MirrorService.
 
-// mirrorDecl is what a state block says of the mirror.
+// mirrorDecl has the mirror settings of one state block.
 type mirrorDecl struct {
 	at      hcl.Range
-	refused bool // mirror = false
+	refused bool // the block explicitly says mirror = false
 	strict  bool
-	free    int64 // bytes; 0 = the default
+	free    int64 // mirror_free in bytes; 0 selects the default
 }
 
-// IsMirror reports whether the service is that disk.
+// IsMirror reports whether the service is the mirrored disk that the parser adds to a model.
 func (s *Service) IsMirror() bool { return s.Type == types.Mirror }
 
-// OnMirror reports whether the service's own state lies on it.
+// OnMirror reports whether the service's own data is stored on the mirrored disk.
 func (s *Service) OnMirror() bool { return s.State != nil && s.State.Mirror }
 
-func (p *parser) mirror(d *serviceDecl, c content) {
+func (p *parser) readMirrorSettings(d *serviceDecl, c content) {
 	before := p.rep.count()
 	d.State.Mirror = p.read.boolOf(c.has("mirror"), false)
 	d.mirror.strict = p.read.boolOf(c.has("strict"), false)
@@ -43,14 +43,14 @@ func (p *parser) mirror(d *serviceDecl, c content) {
 			"the state block of service %q has strict, which makes writes wait for a mirror, but has no mirror", d.Name)
 	}
 	if a := c.has("mirror_free"); a != nil {
-		d.mirror.free = p.mirrorFree(a)
+		d.mirror.free = p.readMirrorFreeSpace(a)
 		if c.has("mirror") == nil && p.rep.count() == before {
 			p.rep.fail(a.nameAt, "Add mirror = true.", "the state block of service %q has mirror_free, but no mirror", d.Name)
 		}
 	}
 }
 
-func (p *parser) mirrorFree(a *attribute) int64 {
+func (p *parser) readMirrorFreeSpace(a *attribute) int64 {
 	const example, most = "20GiB", 1 << 50
 	text, ok := p.read.stringOf(a, example)
 	if !ok {
@@ -65,7 +65,8 @@ func (p *parser) mirrorFree(a *attribute) int64 {
 	return bytes
 }
 
-// addMirror puts the states that ask for it on the disk, with all that share a program with them: those could not follow otherwise.
+// addMirror adds the mirrored disk, and puts on it the data that requests mirroring. Other data that the same programs use goes there too, or those
+// programs could not fail over.
 func (p *parser) addMirror() {
 	var members []*serviceDecl
 	for _, name := range p.serviceNames() {
@@ -73,7 +74,7 @@ func (p *parser) addMirror() {
 		if d.State != nil && slices.Contains(p.known.Mirrored, name) {
 			d.State.Mirror = true
 		}
-		if d.OnMirror() && d.State.Replicas > 0 { // a line for a whole project leaves such a server to its replicas
+		if d.OnMirror() && d.State.Replicas > 0 { // a project-wide mirror setting skips servers that have their own replicas
 			d.State.Mirror = false
 		}
 		if d.OnMirror() {
@@ -87,8 +88,8 @@ func (p *parser) addMirror() {
 		p.rep.fail(taken.Range, "Give the service another name.", "a model that uses mirror cannot have a service %q, because the mirror itself uses that name", taken.Name)
 		return
 	}
-	disk := newMirror(members[0].mirror.at)
-	for _, d := range p.sharingFiles(members) {
+	disk := newMirrorService(members[0].mirror.at)
+	for _, d := range p.withServicesSharingFiles(members) {
 		d.Mirrored = true
 		if d.OnMirror() || d.Type == types.Volume || d.State != nil && d.State.Managed {
 			p.putOnMirror(d, disk)
@@ -99,16 +100,16 @@ func (p *parser) addMirror() {
 	slices.SortFunc(p.model.Services, func(a, b *Service) int { return strings.Compare(a.Name, b.Name) })
 }
 
-func newMirror(at hcl.Range) *serviceDecl {
+func newMirrorService(at hcl.Range) *serviceDecl {
 	policy := &state.StatePolicy{Managed: true, Replicas: 1, NotAtUpgrade: true, NotOffsite: true}
 	return &serviceDecl{Service: &Service{Name: state.MirrorService, Type: types.Mirror, Instances: 1, State: policy, Mirrored: true, Range: at}}
 }
 
-// sharingFiles returns the given services, and all that must share their node for the sake of files.
-func (p *parser) sharingFiles(members []*serviceDecl) []*serviceDecl {
+// withServicesSharingFiles returns the given services, plus all services that must run on the same node because they share files with them.
+func (p *parser) withServicesSharingFiles(members []*serviceDecl) []*serviceDecl {
 	joined := map[string][]string{}
 	for _, name := range p.serviceNames() {
-		for _, used := range p.filesUsedBy(p.services[name]) {
+		for _, used := range p.fileDependencies(p.services[name]) {
 			joined[name] = append(joined[name], used)
 			joined[used] = append(joined[used], name)
 		}
@@ -123,8 +124,8 @@ func (p *parser) sharingFiles(members []*serviceDecl) []*serviceDecl {
 	return members
 }
 
-// filesUsedBy names the services whose volume, container or local output d uses.
-func (p *parser) filesUsedBy(d *serviceDecl) []string {
+// fileDependencies names the services whose volume, hosting server or node-local output d uses.
+func (p *parser) fileDependencies(d *serviceDecl) []string {
 	names := []string{d.Container}
 	for _, b := range d.binds {
 		names = append(names, b.Shared)
@@ -176,7 +177,7 @@ func (p *parser) putOnMirror(d, disk *serviceDecl) {
 	}
 }
 
-// WithoutMirror returns the model as if no state had asked for a mirror.
+// WithoutMirror returns a copy of the model in which no data is mirrored.
 func (m *Model) WithoutMirror() *Model {
 	plain := *m
 	plain.Services = nil

@@ -17,50 +17,50 @@ const (
 )
 
 const (
-	maxNetworkNames = 64  // in one list of aliases or of allowed systems
-	maxHostName     = 253 // RFC 1035
+	maxNetworkNames  = 64  // in one list of aliases or of allowed systems
+	maxDNSNameLength = 253 // RFC 1035
 )
 
-// networkAttribute notes where the model first has an attribute that older releases cannot parse.
-func (p *parser) networkAttribute(a *attribute) *attribute {
+// trackNetworkAttribute returns a, and records it if it is the model's first networking attribute, which older releases cannot parse.
+func (p *parser) trackNetworkAttribute(a *attribute) *attribute {
 	if a != nil && p.model.NetworkAttribute.Name == "" {
 		p.model.NetworkAttribute = Named{a.name, a.nameAt}
 	}
 	return a
 }
 
-func (p *parser) exposeOf(a *attribute) string {
-	return p.read.oneOf(p.networkAttribute(a), []string{ExposeCluster, ExposePublic}, "", "expose cannot be %q")
+func (p *parser) readExposeValue(a *attribute) string {
+	return p.read.oneOf(p.trackNetworkAttribute(a), []string{ExposeCluster, ExposePublic}, "", "expose cannot be %q")
 }
 
-// defaultExpose reads expose at the top of a model, which one of the files may give.
-func (p *parser) defaultExpose(given []*attribute) {
+// readDefaultExpose reads the top-level expose attribute, which at most one of the model's files may set.
+func (p *parser) readDefaultExpose(given []*attribute) {
 	for i, a := range given {
 		if i > 0 {
 			p.rep.fail(a.nameAt, "Remove one of the two settings: expose at the top level applies to all files of the model.", "the model sets expose twice")
 		}
 		a.expr = p.read.named(a.expr)
-		p.model.Expose = p.exposeOf(a)
+		p.model.Expose = p.readExposeValue(a)
 	}
 }
 
-// exposure reads who may connect to a port.
-func (p *parser) exposure(d *serviceDecl, port *Port, c content) {
+// readPortExposure reads the attributes expose and allow, which say who may connect to a port.
+func (p *parser) readPortExposure(d *serviceDecl, port *Port, c content) {
 	expose, allow := c.has("expose"), c.has("allow")
 	if port.Expose = p.model.Expose; expose != nil {
-		port.Expose = p.exposeOf(expose)
+		port.Expose = p.readExposeValue(expose)
 	}
 	if port.Expose == "" && d.Replicates() {
 		port.Expose = ExposeCluster
 	}
-	systems := p.allowedSystems(allow)
+	systems := p.readAllowedSystems(allow)
 	switch {
 	case port.Protocol == ProtocolUnix:
 		if expose != nil || allow != nil {
 			p.rep.fail(port.Range, "Remove expose and allow.", "port %q is a Unix socket, which can be reached only on its own node", port.Name)
 		}
 	case port.Expose == ExposeCluster:
-		n := d.network()
+		n := d.ensureNetwork()
 		at, _ := slices.BinarySearch(n.Closed, port.Name)
 		n.Closed = slices.Insert(n.Closed, at, port.Name)
 		if len(systems) > 0 {
@@ -74,15 +74,15 @@ func (p *parser) exposure(d *serviceDecl, port *Port, c content) {
 	}
 }
 
-func (d *serviceDecl) network() *state.Network {
+func (d *serviceDecl) ensureNetwork() *state.Network {
 	if d.Network == nil {
 		d.Network = &state.Network{}
 	}
 	return d.Network
 }
 
-func (p *parser) networkNames(a *attribute) []located {
-	names := p.read.stringsOf(p.networkAttribute(a), nil)
+func (p *parser) readNetworkNames(a *attribute) []located {
+	names := p.read.stringsOf(p.trackNetworkAttribute(a), nil)
 	if len(names) > maxNetworkNames {
 		p.rep.fail(a.nameAt, "Remove some of the names.", "%s has %d names; the limit is %d", a.name, len(names), maxNetworkNames)
 		return nil
@@ -90,8 +90,8 @@ func (p *parser) networkNames(a *attribute) []located {
 	return names
 }
 
-func (p *parser) allowedSystems(a *attribute) (systems []string) {
-	for _, name := range p.networkNames(a) {
+func (p *parser) readAllowedSystems(a *attribute) (systems []string) {
+	for _, name := range p.readNetworkNames(a) {
 		if !state.ValidSystem(name.text) {
 			p.rep.fail(name.at, `List the names of other systems in this cluster, not IP addresses: allow = ["monitoring"].`, "%.80q cannot be the name of a system", name.text)
 		}
@@ -101,8 +101,8 @@ func (p *parser) allowedSystems(a *attribute) (systems []string) {
 	return slices.Compact(systems)
 }
 
-// checkAliases gives the services their aliases and networks. In a system, each name leads to one service.
-func (p *parser) checkAliases() {
+// assignAliasesAndNetworks gives each service its DNS aliases and networks, and checks that each name in the system refers to only one service.
+func (p *parser) assignAliasesAndNetworks() {
 	owners := map[string]string{}
 	for _, s := range p.model.Services {
 		d := p.services[s.Name]
@@ -111,12 +111,12 @@ func (p *parser) checkAliases() {
 			if alias.text = strings.ToLower(alias.text); alias.text == d.Name || owners[alias.text] == d.Name {
 				continue
 			}
-			if why, hint := p.badAlias(d, alias.text, owners[alias.text]); why != "" {
+			if why, hint := p.explainInvalidAlias(d, alias.text, owners[alias.text]); why != "" {
 				p.rep.fail(alias.at, hint, "%.80q cannot be an alias of service %q: %s", alias.text, d.Name, why)
 				continue
 			}
 			owners[alias.text] = d.Name
-			n := d.network()
+			n := d.ensureNetwork()
 			n.Aliases = append(n.Aliases, alias.text)
 			slices.Sort(n.Aliases)
 		}
@@ -129,12 +129,12 @@ func (p *parser) joinNetworks(d *serviceDecl) {
 			p.rep.fail(name.at, `Add isolation = "container" to the service.`, "the attribute networks is only for containers")
 			return
 		}
-		p.addNetwork(&d.network().Networks, name)
+		p.addNetwork(&d.ensureNetwork().Networks, name)
 	}
 }
 
 func (p *parser) addNetwork(sorted *[]string, name located) {
-	if len(name.text) > maxHostName || !isDottedName(name.text) {
+	if len(name.text) > maxDNSNameLength || !isDottedName(name.text) {
 		p.rep.fail(name.at, "Use letters, digits, dots, hyphens and underscores.", "%.80q cannot be the name of a network", name.text)
 	}
 	if at, known := slices.BinarySearch(*sorted, name.text); !known {
@@ -142,31 +142,31 @@ func (p *parser) addNetwork(sorted *[]string, name located) {
 	}
 }
 
-// ofGateway returns an attribute that only the gateway of a container can carry out.
-func (p *parser) ofGateway(d *serviceDecl, a *attribute) *attribute {
+// requireContainer returns a, and reports an error unless d is a container. Only a container's network gateway can enforce such an attribute.
+func (p *parser) requireContainer(d *serviceDecl, a *attribute) *attribute {
 	if a != nil && !d.isContainer {
 		p.rep.fail(a.nameAt, `Add isolation = "container" to the service.`, "%s is only for containers", a.name)
 	}
-	return p.nodePathsAttribute(a)
+	return p.trackNodePathsAttribute(a)
 }
 
-// reach reads what a container reaches beyond its system.
-func (p *parser) reach(d *serviceDecl, c content) {
-	for _, name := range p.networkNames(p.ofGateway(d, c.has("shared_networks"))) {
-		p.addNetwork(&d.network().Shared, name)
+// readExternalAccess reads shared_networks and internal, which control what a container can reach outside its system.
+func (p *parser) readExternalAccess(d *serviceDecl, c content) {
+	for _, name := range p.readNetworkNames(p.requireContainer(d, c.has("shared_networks"))) {
+		p.addNetwork(&d.ensureNetwork().Shared, name)
 	}
-	if p.read.boolOf(p.ofGateway(d, c.has("internal")), false) {
-		d.network().Internal = true
+	if p.read.boolOf(p.requireContainer(d, c.has("internal")), false) {
+		d.ensureNetwork().Internal = true
 	}
 }
 
-// publication reads the protocols and addresses of a port.
-func (p *parser) publication(d *serviceDecl, port *Port, a *attribute) {
-	if p.ofGateway(d, a) == nil {
+// readPortPublication reads the protocols and addresses at which a port is published.
+func (p *parser) readPortPublication(d *serviceDecl, port *Port, a *attribute) {
+	if p.requireContainer(d, a) == nil {
 		return
 	}
 	var items []string
-	for _, x := range p.networkNames(a) {
+	for _, x := range p.readNetworkNames(a) {
 		switch e, ok := state.ParseEndpoint(x.text); {
 		case !ok:
 			p.rep.fail(x.at, `Write "tcp", "udp", or a protocol together with an address of the node: "192.0.2.1/udp".`, "a port cannot be published at %.80q", x.text)
@@ -181,28 +181,28 @@ func (p *parser) publication(d *serviceDecl, port *Port, a *attribute) {
 	case port.Assign == state.PortShared:
 		p.rep.fail(a.nameAt, "Remove publish, or set assign to a port number.", "port %q is shared, so all nodes accept connections for it, and it cannot have publish", port.Name)
 	}
-	n := d.network()
+	n := d.ensureNetwork()
 	if slices.Sort(items); n.Publish == nil {
 		n.Publish = map[string]state.Publication{}
 	}
 	n.Publish[port.Name] = state.Publication(strings.Join(slices.Compact(items), " "))
 }
 
-// extraHost turns NAME=ADDRESS into a line of a hosts file. Docker also takes a colon, and brackets.
-func (r *reader) extraHost(x located) string {
+// readExtraHost turns NAME=ADDRESS into a line of /etc/hosts. Like Docker, it also accepts a colon as the separator, and brackets around the address.
+func (r *reader) readExtraHost(x located) string {
 	name, address, ok := strings.Cut(x.text, "=")
 	if !ok {
 		name, address, _ = strings.Cut(x.text, ":")
 	}
 	address = strings.Trim(address, "[]")
-	if ip, err := netip.ParseAddr(address); err != nil && address != state.HostGateway || ip.Zone() != "" || len(name) > maxHostName || !isDottedName(name) {
+	if ip, err := netip.ParseAddr(address); err != nil && address != state.HostGateway || ip.Zone() != "" || len(name) > maxDNSNameLength || !isDottedName(name) {
 		r.rep.fail(x.at, `Write a name and an IP address, as in "legacy=10.0.0.7", or "NAME=host-gateway".`, "%.80q cannot be an extra host", x.text)
 	}
 	return address + " " + name
 }
 
-// badAlias returns why a service cannot have an alias; "" if it can. owner is the service that has it already.
-func (p *parser) badAlias(d *serviceDecl, alias, owner string) (why, hint string) {
+// explainInvalidAlias returns why a service cannot have an alias, or "" if it can. owner is the service that already has the alias, if any.
+func (p *parser) explainInvalidAlias(d *serviceDecl, alias, owner string) (why, hint string) {
 	const another = "Choose another name for the alias, or remove the alias."
 	_, parent, _ := strings.Cut(alias, ".")
 	switch {
@@ -222,13 +222,14 @@ func (p *parser) badAlias(d *serviceDecl, alias, owner string) (why, hint string
 	return "", ""
 }
 
-// isHostName allows underscores, which the names in Compose files have.
+// isHostName reports whether name is a valid DNS name. It allows underscores, because names in Compose files contain them.
 func isHostName(name string) bool {
 	isBad := func(label string) bool { return !state.ValidName(strings.ReplaceAll(label, "_", "-")) }
-	return len(name) <= maxHostName && strings.Trim(name, "0123456789.") != "" && !slices.ContainsFunc(strings.Split(name, "."), isBad)
+	return len(name) <= maxDNSNameLength && strings.Trim(name, "0123456789.") != "" && !slices.ContainsFunc(strings.Split(name, "."), isBad)
 }
 
-// Listens reports whether the service has a port that is no Unix socket. A container need not declare its ports.
+// Listens reports whether the service has a network port, not just Unix sockets. A container other than a job always counts, since it need not
+// declare ports.
 func (s *Service) Listens() bool {
 	return s.IsContainer() && s.Type != types.Job || slices.ContainsFunc(s.Ports, func(p *Port) bool { return p.Protocol != ProtocolUnix })
 }

@@ -82,11 +82,11 @@ func (p *parser) servicePackage(d *serviceDecl, c content) {
 }
 
 func (p *parser) unpack(d *serviceDecl, a *attribute) {
-	if p.read.boolOf(p.networkAttribute(a), true) {
+	if p.read.boolOf(p.trackNetworkAttribute(a), true) {
 		return
 	}
 	if d.Type == types.Volume {
-		p.nodePathsAttribute(a)
+		p.trackNodePathsAttribute(a)
 	}
 	for i, pkg := range d.Packages {
 		if d.Packages[i].OneFile = true; d.Type != types.Package && d.Type != types.Volume || pkg.Remote() || pkg.InNixStore() {

@@ -13,27 +13,27 @@ const (
 	OwnersOfService = "service"
 )
 
-// nodePathsAttribute notes Model.NodePathsAttribute.
-func (p *parser) nodePathsAttribute(a *attribute) *attribute {
+// trackNodePathsAttribute returns a, and records it if it is the model's first attribute that needs state.NodePathsVersion.
+func (p *parser) trackNodePathsAttribute(a *attribute) *attribute {
 	if a != nil && p.model.NodePathsAttribute.Name == "" {
 		p.model.NodePathsAttribute = Named{a.name, a.nameAt}
 	}
 	return a
 }
 
-// sidecarAttribute notes Model.SidecarAttribute.
-func (p *parser) sidecarAttribute(a *attribute) *attribute {
+// trackSidecarAttribute returns a, and records it if it is the model's first attribute that needs state.SidecarVersion.
+func (p *parser) trackSidecarAttribute(a *attribute) *attribute {
 	if a != nil && p.model.SidecarAttribute.Name == "" {
 		p.model.SidecarAttribute = Named{a.name, a.nameAt}
 	}
 	return a
 }
 
-// nodePaths reads what a run block says about the files of the node.
-func (p *parser) nodePaths(d *serviceDecl, c content) {
-	d.Run.PathOwners = p.read.oneOf(p.nodePathsAttribute(c.has("path_owners")), []string{OwnersOfNode, OwnersOfService}, "", "path_owners cannot be %q")
-	d.Run.Launch.Container.LocalTime = p.read.boolOf(p.nodePathsAttribute(c.has("local_time")), false)
-	for _, dir := range p.read.stringsOf(p.nodePathsAttribute(c.has("shared_paths")), nil) {
+// readHostPathSettings reads the attributes of a run block that concern the node's files: path_owners, local_time and shared_paths.
+func (p *parser) readHostPathSettings(d *serviceDecl, c content) {
+	d.Run.PathOwners = p.read.oneOf(p.trackNodePathsAttribute(c.has("path_owners")), []string{OwnersOfNode, OwnersOfService}, "", "path_owners cannot be %q")
+	d.Run.Launch.Container.LocalTime = p.read.boolOf(p.trackNodePathsAttribute(c.has("local_time")), false)
+	for _, dir := range p.read.stringsOf(p.trackNodePathsAttribute(c.has("shared_paths")), nil) {
 		if !path.IsAbs(dir.text) {
 			p.rep.fail(dir.at, `Write a directory of the nodes, such as "/mnt/nas".`, "%.80q cannot be a shared path", dir.text)
 		}
@@ -41,10 +41,10 @@ func (p *parser) nodePaths(d *serviceDecl, c content) {
 	}
 }
 
-// createPaths reads create_paths, after mounts.
-func (p *parser) createPaths(d *serviceDecl, c content) {
+// readCreatePaths reads the attribute create_paths. The mounts must have been read first.
+func (p *parser) readCreatePaths(d *serviceDecl, c content) {
 	mounts := rights.Mounts(d.Run.Launch)
-	for _, dir := range p.read.stringsOf(p.sidecarAttribute(c.has("create_paths")), nil) {
+	for _, dir := range p.read.stringsOf(p.trackSidecarAttribute(c.has("create_paths")), nil) {
 		name := path.Clean(dir.text)
 		if !slices.ContainsFunc(mounts, func(m rights.Mount) bool { return m.From == name }) {
 			p.rep.fail(dir.at, "Write the path of the node as it is in mounts, before the colon.", "%.80q is in create_paths, but service %q does not mount it", dir.text, d.Name)

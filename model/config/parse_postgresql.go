@@ -13,20 +13,20 @@ import (
 )
 
 const (
-	serverPort      = "main"
-	maxMajorVersion = 99
+	defaultServerPortName = "main"
+	maxMajorVersion       = 99
 )
 
-// serverAttributes belong to the type postgresql alone.
-var serverAttributes = []string{"replicas", "strict", "version"}
+// postgreSQLOnlyAttributes lists the attributes that only services of type postgresql may have.
+var postgreSQLOnlyAttributes = []string{"replicas", "strict", "version"}
 
 // Replicates reports whether the service is a server that can have replicas.
 func (s *Service) Replicates() bool { return types.Of(s.Type).Replicates }
 
-// postgreSQLServer reads the attributes of such a server, and gives it its port and its container.
-func (p *parser) postgreSQLServer(d *serviceDecl, c content) {
+// readPostgreSQLServer reads the attributes of a PostgreSQL server, gives it its default port, and lets it host databases.
+func (p *parser) readPostgreSQLServer(d *serviceDecl, c content) {
 	if d.Type == types.Process && c.has("replicas") != nil && d.Run != nil && d.Run.Launch.Database == state.EnginePostgreSQL {
-		p.asImageServer(d, c)
+		p.convertToImageServer(d, c)
 	}
 	if d.Type != types.PostgreSQLServer {
 		refuseServerAttributes(p.rep, d, c)
@@ -38,7 +38,7 @@ func (p *parser) postgreSQLServer(d *serviceDecl, c content) {
 	if d.State.Strict = p.read.boolOf(c.has("strict"), false); d.State.Strict && d.State.Replicas == 0 && p.rep.count() == before {
 		p.rep.fail(c.has("strict").nameAt, "Add replicas = 1, or remove strict.", "service %q has strict, which makes commits wait for a replica, but has no replicas", d.Name)
 	}
-	if !d.hasCopies && d.State.Replicas > 0 { // the archive outlives the primary, too
+	if !d.hasCopies && d.State.Replicas > 0 { // keep a second copy, so that the WAL archive also survives the loss of the primary
 		d.State.Copies = 2
 	}
 	if a := c.has("instances"); a != nil {
@@ -54,12 +54,12 @@ func (p *parser) postgreSQLServer(d *serviceDecl, c content) {
 	if !d.HasImage() {
 		d.provided = []provided{{typ: located{types.PostgreSQL, d.Range}}}
 	}
-	checkOneCopy(p.rep, d)
-	p.closeServerPort(d)
+	requireManagedAndExclusive(p.rep, d)
+	p.ensureServerPort(d)
 }
 
 func refuseServerAttributes(rep *Reporter, d *serviceDecl, c content) {
-	for _, name := range serverAttributes {
+	for _, name := range postgreSQLOnlyAttributes {
 		a := c.has(name)
 		if a == nil || d.badType {
 			continue
@@ -79,8 +79,8 @@ func refuseServerAttributes(rep *Reporter, d *serviceDecl, c content) {
 	}
 }
 
-// checkOneCopy refuses what would let a server or one of its databases run in two places.
-func checkOneCopy(rep *Reporter, d *serviceDecl) {
+// requireManagedAndExclusive rejects the settings that would let a server, or one of its databases, run on two nodes at once.
+func requireManagedAndExclusive(rep *Reporter, d *serviceDecl) {
 	if !d.State.Managed {
 		rep.fail(d.stateAt, "Remove managed = false.", "the state of service %q is always managed, like all data in a server of type %q", d.Name, types.PostgreSQLServer)
 	}
@@ -89,22 +89,22 @@ func checkOneCopy(rep *Reporter, d *serviceDecl) {
 	}
 }
 
-func (p *parser) closeServerPort(d *serviceDecl) {
+func (p *parser) ensureServerPort(d *serviceDecl) {
 	if len(d.Ports) == 0 {
-		d.Ports = []*Port{{Name: serverPort, Assign: state.PortPrivate, Expose: ExposeCluster, Range: d.Range}}
-		d.network().Closed = []string{serverPort}
+		d.Ports = []*Port{{Name: defaultServerPortName, Assign: state.PortPrivate, Expose: ExposeCluster, Range: d.Range}}
+		d.ensureNetwork().Closed = []string{defaultServerPortName}
 	}
 	if port := d.Ports[0]; port.Protocol == ProtocolUDP {
 		p.rep.fail(port.Range, "Remove protocol.", "PostgreSQL does not listen on UDP")
 	}
-	p.networkAttribute(&attribute{name: "a server of type " + d.Type, nameAt: d.Range})
+	p.trackNetworkAttribute(&attribute{name: "a server of type " + d.Type, nameAt: d.Range})
 }
 
-// serverSettings reads PostgreSQL's parameters. Compose checks the values that depend on placement.
-func (r *reader) serverSettings(object *hclsyntax.ObjectConsExpr) map[string]hclsyntax.Expression {
+// readPostgreSQLSettings reads PostgreSQL's parameters. Values that depend on placement are checked later, by plan.Compose.
+func (r *reader) readPostgreSQLSettings(object *hclsyntax.ObjectConsExpr) map[string]hclsyntax.Expression {
 	out := map[string]hclsyntax.Expression{}
 	for _, it := range object.Items {
-		name, ok := r.parameterName(it.KeyExpr)
+		name, ok := r.readParameterName(it.KeyExpr)
 		if name = types.PostgreSQLParameter(name); !ok {
 			continue
 		}
@@ -125,8 +125,8 @@ func (r *reader) serverSettings(object *hclsyntax.ObjectConsExpr) map[string]hcl
 	return out
 }
 
-// parameterName also takes a name with dots and without quotes, as postgresql.conf has it.
-func (r *reader) parameterName(key hclsyntax.Expression) (string, bool) {
+// readParameterName reads the name of a setting. It also accepts unquoted names with dots, as in postgresql.conf.
+func (r *reader) readParameterName(key hclsyntax.Expression) (string, bool) {
 	path, diags := hcl.AbsTraversalForExpr(key)
 	if diags.HasErrors() || len(path) < 2 {
 		return r.settingName(key)
@@ -138,16 +138,16 @@ func (r *reader) parameterName(key hclsyntax.Expression) (string, bool) {
 	return strings.Join(parts, "."), true
 }
 
-// carry makes a database part of its server's state.
-func carry(rep *Reporter, d, server *serviceDecl) {
+// attachDatabaseToServer makes a database part of its server's data, so that the two move and fail over together.
+func attachDatabaseToServer(rep *Reporter, d, server *serviceDecl) {
 	d.Carried = true
-	checkOneCopy(rep, d)
+	requireManagedAndExclusive(rep, d)
 	for _, s := range types.CarrierSettings() {
 		if e := d.Settings[s.String()]; e != nil {
 			rep.fail(e.Range(), "Remove the setting.", "service %q runs in the server %q, which decides its setting %s", d.Name, server.Name, s)
 		}
 	}
-	if !d.hasCopies && server.State.Replicas > 0 { // a restore of its dump can go on after a failover
+	if !d.hasCopies && server.State.Replicas > 0 { // keep a second copy, so that a restore of the database's dump can continue after a failover
 		d.State.Copies = 2
 	}
 	if !server.hasCopies {
@@ -155,7 +155,7 @@ func carry(rep *Reporter, d, server *serviceDecl) {
 	}
 }
 
-// checkTakeOver refuses a take_over that has nothing to go on from. The plan explains that of a carried database.
+// checkTakeOver rejects take_over if no other node would have a copy to fail over to. The planner checks the databases inside a server.
 func checkTakeOver(rep *Reporter, d *serviceDecl) {
 	if d.State == nil || d.State.TakeOver <= 0 || d.State.Copies > 1 || d.State.Replicas > 0 || d.Carried || d.OnMirror() {
 		return
@@ -167,8 +167,8 @@ func checkTakeOver(rep *Reporter, d *serviceDecl) {
 	rep.fail(d.takeOverAt, hint, "take_over needs copies on other nodes, from which the service could continue")
 }
 
-// checkCarriedUses refuses the socket of a carried database, which is the superuser's way in.
-func (p *parser) checkCarriedUses(d *serviceDecl) {
+// rejectPrivateSocketUse rejects references to the Unix socket of a managed server's database, because the socket grants superuser access.
+func (p *parser) rejectPrivateSocketUse(d *serviceDecl) {
 	carried := func(alias string) *Service {
 		if t := p.services[d.DependsOn[alias]]; t != nil && t.Carried {
 			return t.Service

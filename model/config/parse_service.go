@@ -82,24 +82,24 @@ func (p *parser) service(b block) {
 	d := &serviceDecl{Service: &Service{Name: b.name.text, Instances: 1, Range: b.at}, instancesAt: b.at}
 	c := p.read.content(b.body, shape("service", fmt.Sprintf("service %q", d.Name)))
 	p.serviceType(d, c)
-	d.Description, d.Group = p.read.description(c.has("description")), p.read.group(c.has("group"))
+	d.Description, d.Group = p.read.readDescription(c.has("description")), p.read.readServiceGroup(c.has("group"))
 	d.Described = c.has("description") != nil || c.has("group") != nil
 	p.servicePackage(d, c)
-	p.read.isolation(d, c.has("isolation"))
+	p.read.readIsolation(d, c.has("isolation"))
 	p.requires(d, c.has("requires"))
 	for _, s := range p.read.stringsOf(c.has("uses"), nil) {
 		d.uses = append(d.uses, step{name: s.text, at: s.at})
 	}
 	d.ids = p.read.stringsOf(c.has("ids"), nil)
-	d.aliases, d.networks = p.networkNames(c.has("aliases")), p.networkNames(c.has("networks"))
-	p.reach(d, c)
+	d.aliases, d.networks = p.readNetworkNames(c.has("aliases")), p.readNetworkNames(c.has("networks"))
+	p.readExternalAccess(d, c)
 	p.links(d, c)
-	p.startIfUnready(d, c.has("start_if_unready"))
+	p.readStartIfUnready(d, c.has("start_if_unready"))
 	for _, s := range p.read.stringsOf(c.has("before"), nil) {
 		d.before, d.Before = append(d.before, s), append(d.Before, s.text)
 	}
 	p.instances(d, c.has("instances"))
-	p.perNode(d, c.has("per_node"))
+	p.readInstancesPerNode(d, c.has("per_node"))
 	if name, ok := p.read.stringOf(c.has("container"), "postgres"); ok {
 		d.container = located{name, c.has("container").expr.Range()}
 	}
@@ -108,12 +108,12 @@ func (p *parser) service(b block) {
 	}
 	p.serviceBlocks(d, c)
 	p.asImage(d)
-	p.read.database(d, c.has("database"))
+	p.read.readDatabaseEngine(d, c.has("database"))
 	p.read.scheduled(d, c)
 	p.read.completeSupervision(d)
 	p.settings(d, c.has("settings"))
 	defaultState(d)
-	p.postgreSQLServer(d, c)
+	p.readPostgreSQLServer(d, c)
 	if p.first(b, fmt.Sprintf("service %q", d.Name)) {
 		p.services[d.Name] = d
 		p.model.Services = append(p.model.Services, d.Service)
@@ -309,9 +309,9 @@ func (p *parser) serviceBlocks(d *serviceDecl, c content) {
 		case "state":
 			p.state(d, b)
 		case "volume":
-			p.volume(d, b)
+			p.readVolumeBlock(d, b)
 		case "mount":
-			p.mount(d, b)
+			p.readMountBlock(d, b)
 		case "on_demand":
 			p.onDemand(d, b)
 		}
@@ -370,8 +370,8 @@ func (p *parser) port(d *serviceDecl, b block) {
 	}
 	p.read.protocol(port, c.has("protocol"))
 	p.read.metrics(port, c.has("metrics"))
-	p.exposure(d, port, c)
-	p.publication(d, port, c.has("publish"))
+	p.readPortExposure(d, port, c)
+	p.readPortPublication(d, port, c.has("publish"))
 }
 
 const maxMetricsPath = 1024
@@ -447,7 +447,7 @@ func (p *parser) asImage(d *serviceDecl) {
 		d.Run = &Run{Range: d.Range, Grace: types.Grace, StartWait: startDeadline(d.Type)}
 	}
 	d.Run.Launch.Image = true
-	p.read.asContainer(d)
+	p.read.finishContainer(d)
 }
 
 // startDeadline returns how long a start may take unless the model says so.
@@ -502,7 +502,7 @@ func (p *parser) run(d *serviceDecl, b block, built bool) {
 	p.read.checkFiles(c.has("files"))
 	p.secrets(d, c.has("secrets"))
 	d.Run.Dir = p.later(d, c.has("dir"), wantString)
-	if user, ok := p.read.stringOf(d.onNode(c.has("user")), "nobody"); ok {
+	if user, ok := p.read.stringOf(d.unlessContainer(c.has("user")), "nobody"); ok {
 		d.Run.User = user
 		if user == "" || len(user) > 256 || strings.ContainsAny(user, ":/ \t\n") {
 			p.rep.fail(c.has("user").expr.Range(), "Give the name of an account on the nodes, or leave user out.", "%q cannot be a user", user)
@@ -515,11 +515,11 @@ func (p *parser) run(d *serviceDecl, b block, built bool) {
 		d.Run.Launch.Umask = mask
 	}
 	p.read.rights(d, c)
-	p.read.containerRun(d, c)
-	p.nodePaths(d, c)
-	p.createPaths(d, c)
-	p.containerAccess(d, c)
-	p.read.supervision(d, c)
+	p.read.readContainerSettings(d, c)
+	p.readHostPathSettings(d, c)
+	p.readCreatePaths(d, c)
+	p.readContainerAccess(d, c)
+	p.read.readSupervision(d, c)
 	d.Run.Launch.Tasks = p.read.intOf(c.has("tasks"), 1, 1<<22, 0)
 	d.Run.Launch.Tmp = p.read.oneOf(c.has("tmp"), []string{state.TmpPrivate, state.TmpShared}, "", "tmp cannot be %q")
 	if name, ok := p.read.stringOf(c.has("stop_signal"), "SIGQUIT"); ok {
@@ -533,7 +533,7 @@ func (p *parser) run(d *serviceDecl, b block, built bool) {
 // rights reads the capabilities and mounts that a program asks for.
 func (r *reader) rights(d *serviceDecl, c content) {
 	var capabilities, mounts []string
-	for _, x := range r.stringsOf(d.onNode(c.has("capabilities")), nil) {
+	for _, x := range r.stringsOf(d.unlessContainer(c.has("capabilities")), nil) {
 		name, ok := rights.Capability(x.text)
 		if !ok {
 			r.rep.fail(x.at, suggest.WayOut(name, rights.Capabilities, ""), "there is no capability %q", x.text)
@@ -618,9 +618,9 @@ func (p *parser) health(d *serviceDecl, b block) {
 			p.rep.fail(c.has("http").expr.Range(), `Write only the path: http = "/healthz". Choose the port with the attribute port.`, "http of a health block must be a path, not %q", http)
 		}
 	}
-	h.Request = p.read.healthRequest(c)
+	h.Request = p.read.readHealthRequest(c)
 	h.Command = p.later(d, c.has("command"), wantStrings)
-	if p.read.healthPolicy(d, c) {
+	if p.read.readHealthPolicy(d, c) {
 		p.read.healthWays(c, h)
 	}
 	if port, ok := p.read.stringOf(c.has("port"), "http"); ok {
@@ -680,8 +680,8 @@ func (p *parser) state(d *serviceDecl, b block) {
 	wantsOneCopy := d.hasCopies && d.State.Copies == 1
 	d.State.SecondCopy = p.read.boolOf(c.has("second_copy"), false) && !wantsOneCopy
 	d.State.Freeze = p.read.boolOf(c.has("freeze"), d.State.SecondCopy && d.State.Every == 0)
-	p.drill(d.State, c)
-	p.mirror(d, c)
+	p.readDrillPolicy(d.State, c)
+	p.readMirrorSettings(d, c)
 	d.stateAt = b.at
 }
 
@@ -722,7 +722,7 @@ func (r *reader) settingsFor(typ string, a *attribute) map[string]hclsyntax.Expr
 		return nil
 	}
 	if typ == types.PostgreSQLServer {
-		return r.serverSettings(object)
+		return r.readPostgreSQLSettings(object)
 	}
 	out := map[string]hclsyntax.Expression{}
 	for _, it := range object.Items {

@@ -13,8 +13,8 @@ import (
 // maxRetries bounds the retries of a health check and of a restart policy.
 const maxRetries = 1000
 
-// supervision reads restart and notify_access of a run block.
-func (r *reader) supervision(d *serviceDecl, c content) {
+// readSupervision reads the attributes restart and notify_access of a run block.
+func (r *reader) readSupervision(d *serviceDecl, c content) {
 	to := &d.Run.Launch.Supervision
 	if a := c.has("notify_access"); a != nil {
 		all := []string{string(state.NotifyAuto), string(state.NotifyNone), string(state.NotifyMain), string(state.NotifyAll)}
@@ -44,7 +44,7 @@ func parseRestart(text string) (policy state.RestartPolicy, limit int, ok bool) 
 	return policy, 0, policy == state.RestartNo || policy == state.RestartOnFailure || policy == state.RestartAlways
 }
 
-// completeSupervision runs after all blocks of a service were read.
+// completeSupervision applies a disabled health check and validates the restart policy, after all blocks of a service have been read.
 func (r *reader) completeSupervision(d *serviceDecl) {
 	d.Update.NoCompare = d.Update.NoCompare || d.healthDisabled
 	if d.Run == nil {
@@ -56,8 +56,8 @@ func (r *reader) completeSupervision(d *serviceDecl) {
 	}
 }
 
-// healthPolicy reads the attributes of a health block that Docker has too. It reports whether the block must name a check.
-func (r *reader) healthPolicy(d *serviceDecl, c content) (needsCheck bool) {
+// readHealthPolicy reads the Docker-compatible attributes of a health block. It reports whether the block must define a probe of its own.
+func (r *reader) readHealthPolicy(d *serviceDecl, c content) (needsCheck bool) {
 	h := d.Health
 	h.Retries = r.intOf(c.has("retries"), 1, maxRetries, 0)
 	h.StartPeriod = r.durationOf(c.has("start_period"), 0, 24*time.Hour, 0)
@@ -68,7 +68,7 @@ func (r *reader) healthPolicy(d *serviceDecl, c content) (needsCheck bool) {
 	if !d.HasImage() || cmp.Or(c.has("http"), c.has("tcp"), c.has("command"), c.has("port")) != nil {
 		return true
 	}
-	if c.has("interval") == nil { // the image's stays
+	if c.has("interval") == nil { // zero keeps the interval of the image's HEALTHCHECK
 		h.Interval = 0
 	}
 	if c.has("timeout") == nil {

@@ -21,14 +21,14 @@ import (
 )
 
 const (
-	maxBinds     = 100 // volume and mount blocks of a service
-	maxBindPath  = 240 // so that mountedFiles and the path are a ValidFile
-	mountedFiles = ".mounts"
-	sourceHint   = `Write source = "${package.NAME}/PATH". For a path of the node, use mounts in the run block.`
+	maxVolumesAndMounts = 100 // volume and mount blocks per service
+	maxMountPathLength  = 240 // so that the path, prefixed with mountedFilesDir, still passes ValidFile
+	mountedFilesDir     = ".mounts"
+	mountSourceHint     = `Write source = "${package.NAME}/PATH". For a path of the node, use mounts in the run block.`
 )
 
-// volumeName also admits the names that the volumes of images get from their paths.
-var volumeName = regexp.MustCompile(`^[A-Za-z0-9_][A-Za-z0-9_.%-]*$`)
+// volumeNamePattern also matches the names that are generated from the paths of an image's anonymous volumes.
+var volumeNamePattern = regexp.MustCompile(`^[A-Za-z0-9_][A-Za-z0-9_.%-]*$`)
 
 const maxVolumeNameLength = 200
 
@@ -47,9 +47,9 @@ func (s *Service) Binds() []state.Bind {
 	return s.Run.Launch.Binds.List()
 }
 
-func (p *parser) volume(d *serviceDecl, b block) {
+func (p *parser) readVolumeBlock(d *serviceDecl, b block) {
 	c := p.read.content(b.body, shape("volume", fmt.Sprintf("volume %q", b.name.text)))
-	if !volumeName.MatchString(b.name.text) || len(b.name.text) > maxVolumeNameLength {
+	if !volumeNamePattern.MatchString(b.name.text) || len(b.name.text) > maxVolumeNameLength {
 		p.rep.fail(b.name.at, "Use letters, digits, hyphens and underscores.", "%.80q cannot be the name of a volume", b.name.text)
 	}
 	v := state.Bind{Own: b.name.text, ReadOnly: p.read.boolOf(c.has("read_only"), false), NoSeed: !p.read.boolOf(c.has("seed"), true)}
@@ -59,7 +59,7 @@ func (p *parser) volume(d *serviceDecl, b block) {
 		}
 	}
 	if sub, ok := p.read.stringOf(c.has("subpath"), "pictures"); ok {
-		if v.Subpath = p.subpath(located{sub, c.has("subpath").expr.Range()}); v.Own != "" {
+		if v.Subpath = p.cleanSubpath(located{sub, c.has("subpath").expr.Range()}); v.Own != "" {
 			p.rep.fail(c.has("subpath").nameAt, "Remove subpath, or add from to mount a shared volume.", "only a shared volume can have a subpath")
 		}
 	}
@@ -70,7 +70,7 @@ func (p *parser) volume(d *serviceDecl, b block) {
 	}
 }
 
-func (p *parser) mount(d *serviceDecl, b block) {
+func (p *parser) readMountBlock(d *serviceDecl, b block) {
 	c := p.read.content(b.body, shape("mount", fmt.Sprintf("mount %q", b.name.text)))
 	m := bindDecl{Bind: state.Bind{ReadOnly: true}, at: b.at}
 	switch source, text := c.has("source"), c.has("content"); {
@@ -78,9 +78,9 @@ func (p *parser) mount(d *serviceDecl, b block) {
 		p.rep.fail(b.at, `Write either source = "${package.NAME}/PATH" or content = "TEXT".`, "mount %q needs either source or content", b.name.text)
 	case text != nil:
 		p.later(d, text, wantString)
-		m.File, m.content = path.Join(mountedFiles, path.Clean(b.name.text)), text.expr
+		m.File, m.content = path.Join(mountedFilesDir, path.Clean(b.name.text)), text.expr
 	default:
-		m.Package, m.Subpath = p.mountSource(d, source)
+		m.Package, m.Subpath = p.readMountSource(d, source)
 	}
 	if digits, ok := p.read.stringOf(c.has("mode"), "0400"); ok {
 		mode, err := strconv.ParseUint(digits, 8, 9)
@@ -90,12 +90,12 @@ func (p *parser) mount(d *serviceDecl, b block) {
 			p.rep.fail(c.has("mode").nameAt, "Remove mode: all users in the image can read the files of a package.", "mode cannot be set for files that are mounted from a package")
 		}
 	}
-	m.Writable = p.read.boolOf(p.sidecarAttribute(c.has("writable")), false)
+	m.Writable = p.read.boolOf(p.trackSidecarAttribute(c.has("writable")), false)
 	p.addBind(d, m, b.name)
 }
 
-// mountSource reads "${package.NAME}/PATH".
-func (p *parser) mountSource(d *serviceDecl, a *attribute) (pkg, subpath string) {
+// readMountSource reads a source of the form "${package.NAME}/PATH".
+func (p *parser) readMountSource(d *serviceDecl, a *attribute) (pkg, subpath string) {
 	references := syntax.Variables(a.expr)
 	ctx, ok := p.read.constant(a.expr, map[string]cty.Value{"package": packagesValue(references)})
 	if !ok {
@@ -108,15 +108,15 @@ func (p *parser) mountSource(d *serviceDecl, a *attribute) (pkg, subpath string)
 	text, _ := item{value: v, at: a.expr.Range()}.text(p.rep)
 	for _, used := range usedIn(references) {
 		if rest, ok := strings.CutPrefix(text+"/", state.PackagePlaceholder(used.name)+"/"); ok {
-			p.later(d, a, wantString) // which makes it one of Uses
-			return used.name, p.subpath(located{rest, a.expr.Range()})
+			p.later(d, a, wantString) // this also adds the package to the service's Uses
+			return used.name, p.cleanSubpath(located{rest, a.expr.Range()})
 		}
 	}
-	p.rep.fail(a.expr.Range(), sourceHint, "the source of a mount must be in a package")
+	p.rep.fail(a.expr.Range(), mountSourceHint, "the source of a mount must be in a package")
 	return "", ""
 }
 
-func (p *parser) subpath(given located) string {
+func (p *parser) cleanSubpath(given located) string {
 	clean := path.Clean(given.text)
 	if clean == "." {
 		return ""
@@ -132,16 +132,16 @@ func (p *parser) addBind(d *serviceDecl, b bindDecl, at located) {
 	switch {
 	case !d.HasImage():
 		p.rep.fail(b.at, "A program without an image needs no mounts. It keeps its data in self.state, shares data through a fileset, and finds the files of a package at package.NAME.", "service %q has no image into which a volume or file could be mounted", d.Name)
-	case !path.IsAbs(b.At) || b.At == "/" || len(b.At) > maxBindPath || strings.ContainsAny(b.At, "\x00\n\\"):
+	case !path.IsAbs(b.At) || b.At == "/" || len(b.At) > maxMountPathLength || strings.ContainsAny(b.At, "\x00\n\\"):
 		p.rep.fail(at.at, `Write an absolute path in the image, such as "/data".`, "nothing can be mounted at %.80q", at.text)
-	case len(d.binds) == maxBinds:
-		p.rep.fail(b.at, "Mount whole directories.", "service %q has more than %d volumes and mounts", d.Name, maxBinds)
+	case len(d.binds) == maxVolumesAndMounts:
+		p.rep.fail(b.at, "Mount whole directories.", "service %q has more than %d volumes and mounts", d.Name, maxVolumesAndMounts)
 	default:
 		d.binds = append(d.binds, b)
 	}
 }
 
-// attachBinds completes the run blocks, once all services are known.
+// attachBinds validates each service's volumes and mounts, and adds them to its run block. All services must have been read first.
 func (p *parser) attachBinds() {
 	for _, s := range p.model.Services {
 		d := p.services[s.Name]
@@ -192,7 +192,7 @@ func (p *parser) useVolume(d *serviceDecl, b *bindDecl) {
 	d.links, d.DependsOn = append(d.links, l), setLink(d.DependsOn, l)
 }
 
-// addMountedFiles makes the contents of mount blocks part of the attribute files, which takes care of secrets and ports.
+// addMountedFiles merges the inline content of mount blocks into the attribute files, which already substitutes secrets and ports.
 func (d *serviceDecl) addMountedFiles() {
 	files := &hclsyntax.ObjectConsExpr{}
 	for _, b := range d.binds {

@@ -9,18 +9,18 @@ import (
 	"github.com/isonomia-mesh/isonomia/model/types"
 )
 
-// PerCore is the value of Service.PerNode for one instance for each core of a node.
+// PerCore is the value of Service.PerNode that runs one instance per CPU core of a node.
 const PerCore = -1
 
-// selfIndex is the attribute of self that only a service with per_node has.
-const selfIndex = "index"
+// selfIndexAttribute names self.index, which exists only in a service with per_node.
+const selfIndexAttribute = "index"
 
-func (p *parser) perNode(d *serviceDecl, a *attribute) {
+func (p *parser) readInstancesPerNode(d *serviceDecl, a *attribute) {
 	v, ok := p.read.value(a)
 	if !ok {
 		return
 	}
-	d.PerNode, d.perNodeAt = 1, a.nameAt // after a mistake too, so that self.index is not reported as another
+	d.PerNode, d.perNodeAt = 1, a.nameAt // set even if the value is invalid, to avoid a second error about self.index
 	switch {
 	case !v.IsNull() && v.Type() == cty.Number:
 		if n, ok := p.read.inRange(v, a, 1, state.MaxPerNode); ok {
@@ -37,13 +37,13 @@ func checkPerNode(rep *Reporter, d *serviceDecl) {
 	if d.PerNode == 0 || d.badType {
 		return
 	}
-	if why, hint := whyOnePerNode(d); why != "" {
+	if why, hint := explainSingleInstanceOnly(d); why != "" {
 		rep.fail(d.perNodeAt, hint, "service %q cannot have per_node: %s", d.Name, why)
 	}
 }
 
-// whyOnePerNode returns why a node can run only one instance of a service, or "".
-func whyOnePerNode(d *serviceDecl) (why, hint string) {
+// explainSingleInstanceOnly returns why a node can run only one instance of a service, or "" if it can run several.
+func explainSingleInstanceOnly(d *serviceDecl) (why, hint string) {
 	const remove = "Remove per_node."
 	switch {
 	case d.Type == types.Job || d.OnDemand != nil && (d.OnDemand.Schedule != "" || d.OnDemand.Every > 0):

@@ -10,11 +10,11 @@ import (
 	"github.com/isonomia-mesh/isonomia/model/types"
 )
 
-// Some attributes exist only for a service that names them. So an expression that takes a whole instance, such as
-// jsonencode(dep.db), keeps its value when a release adds one.
+// Some attributes of self and dep exist only if the service refers to them by name. So an expression that uses a whole object, such as
+// jsonencode(dep.db), keeps its value when a release adds an attribute.
 
-// reading is dep.ALIAS.ATTRIBUTE or, without an alias, self.ATTRIBUTE.
-type reading struct{ alias, attribute string }
+// attributeReference is a reference to dep.ALIAS.ATTRIBUTE or, with an empty alias, to self.ATTRIBUTE.
+type attributeReference struct{ alias, attribute string }
 
 // ReadsState reports whether an expression of the service names self.state.
 func (s *Service) ReadsState() bool { return s.Reads("", types.ProcessState) }
@@ -23,43 +23,43 @@ func (s *Service) ReadsState() bool { return s.Reads("", types.ProcessState) }
 // a loop over dep.ALIAS.all.
 func (s *Service) Reads(alias, attribute string) bool {
 	if s.reads != nil {
-		return s.reads[reading{alias, attribute}]
+		return s.reads[attributeReference{alias, attribute}]
 	}
-	return s.readings()[reading{alias, attribute}]
+	return s.findAttributeReferences()[attributeReference{alias, attribute}]
 }
 
-// ReadsAny is Reads for several attributes. It also counts a reference whose alias is computed.
+// ReadsAny reports whether the service refers to any of a dependency's given attributes. A reference with a computed alias also counts.
 func (s *Service) ReadsAny(alias string, attributes ...string) bool {
-	return slices.ContainsFunc(attributes, func(name string) bool { return s.Reads(alias, name) || s.Reads(anyElement, name) })
+	return slices.ContainsFunc(attributes, func(name string) bool { return s.Reads(alias, name) || s.Reads(wildcardStep, name) })
 }
 
-// ReadsAddress reports whether the address of a dependency may end up in a value of the service. In doubt it does.
+// ReadsAddress reports whether a dependency's address may end up in a value of the service. If that is uncertain, it returns true.
 func (s *Service) ReadsAddress(alias string) bool {
-	return s.ReadsAny(alias, "host", "port", "address", types.LoginURL, types.ReadURL, "all", anyElement)
+	return s.ReadsAny(alias, "host", "port", "address", types.LoginURL, types.ReadURL, "all", wildcardStep)
 }
 
-func (s *Service) readings() map[reading]bool {
-	found := map[reading]bool{}
+func (s *Service) findAttributeReferences() map[attributeReference]bool {
+	found := map[attributeReference]bool{}
 	for _, e := range s.Expressions() {
 		node, ok := e.(hclsyntax.Node)
 		if !ok || syntax.IsLiteral(e) {
 			continue
 		}
 		for _, t := range syntax.Variables(e) {
-			if path := append(stepsOf(t), step{name: anyElement}); path[0].name == "dep" && len(t) <= 2 {
-				found[reading{path[1].name, anyElement}] = true
+			if path := append(stepsOf(t), step{name: wildcardStep}); path[0].name == "dep" && len(t) <= 2 {
+				found[attributeReference{path[1].name, wildcardStep}] = true
 			}
 		}
-		l := loops{map[string][]string{}, map[*hclsyntax.AnonSymbolExpr][]string{}}
+		l := loopBindings{map[string][]string{}, map[*hclsyntax.AnonSymbolExpr][]string{}}
 		_ = hclsyntax.VisitAll(node, func(n hclsyntax.Node) hcl.Diagnostics {
-			l.enter(n)
-			switch path := l.path(n, maxPathDepth); {
+			l.recordLoopVariable(n)
+			switch path := l.referencePath(n, maxReferenceNesting); {
 			case len(path) > 1 && path[0] == "self":
-				found[reading{"", path[1]}] = true
+				found[attributeReference{"", path[1]}] = true
 			case len(path) > 4 && path[0] == "dep" && path[2] == "all":
-				found[reading{path[1], path[4]}], found[reading{path[1], "all"}] = true, true
+				found[attributeReference{path[1], path[4]}], found[attributeReference{path[1], "all"}] = true, true
 			case len(path) > 2 && path[0] == "dep":
-				found[reading{path[1], path[2]}] = true
+				found[attributeReference{path[1], path[2]}] = true
 			}
 			return nil
 		})
@@ -68,28 +68,28 @@ func (s *Service) readings() map[reading]bool {
 }
 
 const (
-	maxPathDepth = 16  // parentheses, locals and indexes around a reference
-	maxPathSteps = 5   // dep.ALIAS.all[N].ATTRIBUTE
-	anyElement   = "*" // a step that is not written out
+	maxReferenceNesting = 16  // nesting of parentheses, locals and indexes around a reference
+	maxReferenceSteps   = 5   // the longest reference is dep.ALIAS.all[N].ATTRIBUTE
+	wildcardStep        = "*" // stands for a computed key or index in a reference
 )
 
-// loops has the paths that the variables of for expressions and the elements of splats stand for.
-type loops struct {
+// loopBindings maps the variables of for expressions, and the elements of splats, to the references that they iterate over.
+type loopBindings struct {
 	variables map[string][]string
 	elements  map[*hclsyntax.AnonSymbolExpr][]string
 }
 
-func (l loops) enter(n hclsyntax.Node) {
+func (l loopBindings) recordLoopVariable(n hclsyntax.Node) {
 	switch n := n.(type) {
 	case *hclsyntax.ForExpr:
-		l.variables[n.ValVar] = extend(l.path(n.CollExpr, maxPathDepth), step{name: anyElement})
+		l.variables[n.ValVar] = appendReferenceSteps(l.referencePath(n.CollExpr, maxReferenceNesting), step{name: wildcardStep})
 	case *hclsyntax.SplatExpr:
-		l.elements[n.Item] = extend(l.path(n.Source, maxPathDepth), step{name: anyElement})
+		l.elements[n.Item] = appendReferenceSteps(l.referencePath(n.Source, maxReferenceNesting), step{name: wildcardStep})
 	}
 }
 
-// path returns the first steps of the reference that n is; nil if it is none.
-func (l loops) path(n hclsyntax.Node, depth int) []string {
+// referencePath returns the first steps of the reference n, such as dep, db, host. It returns nil if n is not a reference.
+func (l loopBindings) referencePath(n hclsyntax.Node, depth int) []string {
 	if depth == 0 {
 		return nil
 	}
@@ -99,27 +99,27 @@ func (l loops) path(n hclsyntax.Node, depth int) []string {
 		if root == nil {
 			root = []string{n.Traversal.RootName()}
 		}
-		return extend(root, stepsOf(n.Traversal)[1:]...)
+		return appendReferenceSteps(root, stepsOf(n.Traversal)[1:]...)
 	case *hclsyntax.RelativeTraversalExpr:
-		return extend(l.path(n.Source, depth-1), stepsOf(n.Traversal)...)
+		return appendReferenceSteps(l.referencePath(n.Source, depth-1), stepsOf(n.Traversal)...)
 	case *hclsyntax.IndexExpr:
-		return extend(l.path(n.Collection, depth-1), step{name: anyElement})
+		return appendReferenceSteps(l.referencePath(n.Collection, depth-1), step{name: wildcardStep})
 	case *hclsyntax.ParenthesesExpr:
-		return l.path(n.Expression, depth-1)
+		return l.referencePath(n.Expression, depth-1)
 	case *hclsyntax.TemplateWrapExpr:
-		return l.path(n.Wrapped, depth-1)
+		return l.referencePath(n.Wrapped, depth-1)
 	case *hclsyntax.AnonSymbolExpr:
 		return l.elements[n]
 	}
 	return nil
 }
 
-func extend(path []string, steps ...step) []string {
+func appendReferenceSteps(path []string, steps ...step) []string {
 	if path == nil {
 		return nil
 	}
 	path = slices.Clone(path)
-	for _, s := range steps[:min(len(steps), maxPathSteps-len(path))] {
+	for _, s := range steps[:min(len(steps), maxReferenceSteps-len(path))] {
 		path = append(path, s.name)
 	}
 	return path

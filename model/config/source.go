@@ -118,8 +118,8 @@ type Service struct {
 
 	Range hcl.Range // of its header, for diagnostics
 
-	readsAll map[string]bool  // the answers of UsesAll; nil unless Parse made the service
-	reads    map[reading]bool // those of Reads, likewise
+	readsAll map[string]bool             // the answers of UsesAll; nil unless Parse made the service
+	reads    map[attributeReference]bool // those of Reads, likewise
 }
 
 // Build produces a package's files from its source directory.

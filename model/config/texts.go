@@ -74,9 +74,9 @@ func (n *named) text(call *hclsyntax.FunctionCallExpr) hclsyntax.Expression {
 		n.filled = 0
 	}
 	if n.filled += len(content) + len(name); len(n.filling) > 0 && n.filled > maxFilled {
-		n.read.rep.exceeded(call.Range(), fmt.Errorf("the template is larger than %d MiB together with the templates that it includes", maxFilled>>20))
+		n.read.rep.abortIfLimitExceeded(call.Range(), fmt.Errorf("the template is larger than %d MiB together with the templates that it includes", maxFilled>>20))
 	}
-	n.read.rep.exceeded(call.Range(), n.read.rep.steps().SpendOn(t.text))
+	n.read.rep.abortIfLimitExceeded(call.Range(), n.read.rep.evalBudget().SpendOn(t.text))
 	n.filling = append(n.filling, name)
 	filled := n.in(t.expr)
 	n.filling = n.filling[:len(n.filling)-1]

@@ -20,15 +20,15 @@ import (
 
 // validate checks what needs the whole model.
 func (p *parser) validate() {
-	p.absorbVolumes()
+	p.mergeVolumesIntoServers()
 	p.orderJobs()
 	p.enterContainers()
 	p.attachBinds()
 	p.addMirror()
 	checkPackages(p)
 	checkIDs(p)
-	p.checkAliases()
-	p.shareNetworks()
+	p.assignAliasesAndNetworks()
+	p.resolveSharedNetworks()
 	for _, s := range p.model.Services {
 		d := p.services[s.Name]
 		p.checkLinks(d)
@@ -48,8 +48,8 @@ func (p *parser) validate() {
 	for _, s := range p.model.Services {
 		p.checkExprs(p.services[s.Name])
 		p.checkLocalUses(p.services[s.Name])
-		p.checkCarriedUses(p.services[s.Name])
-		s.readsAll, s.reads = s.aliasesWithAll(), s.readings()
+		p.rejectPrivateSocketUse(p.services[s.Name])
+		s.readsAll, s.reads = s.aliasesWithAll(), s.findAttributeReferences()
 	}
 }
 
@@ -266,7 +266,7 @@ func dryLoops(rep *Reporter, e boundExpr, n names) {
 	if !loops {
 		return
 	}
-	rep.spend(e.expr.Range(), spreadSteps*(len(n.deps)+len(n.ports)))
+	rep.chargeSteps(e.expr.Range(), spreadSteps*(len(n.deps)+len(n.ports)))
 	_, diags := rep.evaluate(e.expr, n.unknownContext(1))
 	for _, d := range diags {
 		if found := missingAttribute.FindStringSubmatch(d.Detail); found != nil {
@@ -362,7 +362,7 @@ func (n names) unknownContext(instances int) *hcl.EvalContext {
 		self["files"] = cty.UnknownVal(cty.String)
 	}
 	if n.index {
-		self[selfIndex] = cty.UnknownVal(cty.Number)
+		self[selfIndexAttribute] = cty.UnknownVal(cty.Number)
 	}
 	if n.credentials {
 		self["credentials"] = cty.UnknownVal(cty.String)

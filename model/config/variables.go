@@ -153,7 +153,7 @@ func (v *variable) readType(a *attribute, rep *Reporter) {
 		}
 	}
 	if !failed.HasErrors() {
-		v.typ, v.defaults, failed = rep.steps().Type(e)
+		v.typ, v.defaults, failed = rep.evalBudget().Type(e)
 	}
 	if failed.HasErrors() {
 		v.typ, v.bad = cty.DynamicPseudoType, true
@@ -196,7 +196,7 @@ func (p *parser) readGiven(declared map[string]*variable) {
 
 // varsFile reads NAME = VALUE lines. A value for which there is no variable is only warned about: a file may serve several models.
 func (p *parser) varsFile(name string, declared map[string]*variable) {
-	p.rep.spend(NoRange, len(p.src.Files[name])) // a request can name one file many times
+	p.rep.chargeSteps(NoRange, len(p.src.Files[name])) // a request can name one file many times
 	before := p.rep.count()
 	f := readFile(p.src, p.rep, name)
 	if p.rep.count() > before { // a tree with errors may be deeper than the limits
@@ -227,7 +227,7 @@ func (v *variable) settle(r *reader) {
 	if !ok {
 		return
 	}
-	converted, err := v.convert(val, r.rep.steps())
+	converted, err := v.convert(val, r.rep.evalBudget())
 	if v.sensitive {
 		r.rep.hide(val)
 		at = v.at
@@ -304,7 +304,7 @@ func likeDefault(text cty.Value, fallback hclsyntax.Expression, rep *Reporter) c
 	if failed.HasErrors() || usual.IsNull() || usual.Type() != cty.Number && usual.Type() != cty.Bool {
 		return text
 	}
-	if v, err := rep.steps().Convert(text, usual.Type()); err == nil {
+	if v, err := rep.evalBudget().Convert(text, usual.Type()); err == nil {
 		return v
 	}
 	return text

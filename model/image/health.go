@@ -2,7 +2,7 @@ package image
 
 import "slices"
 
-// HealthCommand returns the command of the image's HEALTHCHECK; nil if it has none, or one that Docker would not run either.
+// HealthCommand returns the command of the image's HEALTHCHECK. It returns nil if there is none, or if Docker would not run it either.
 func (c Config) HealthCommand() []string {
 	if c.Health == nil || len(c.Health.Test) < 2 {
 		return nil

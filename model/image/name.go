@@ -16,7 +16,7 @@ type Name struct {
 	Digest     string
 }
 
-// ParseName splits a name. It does not check it.
+// ParseName splits an image name into repository, tag and digest, without validating it.
 func ParseName(text string) (n Name) {
 	n.Repository, n.Digest, _ = strings.Cut(text, "@")
 	if colon := strings.LastIndexByte(n.Repository, ':'); colon > strings.LastIndexByte(n.Repository, '/') {
@@ -29,7 +29,7 @@ func ParseName(text string) (n Name) {
 	return n
 }
 
-// String returns the name without its digest, which would fill a line.
+// String returns the image name without its digest, which is too long to display.
 func (n Name) String() string { return strings.TrimSuffix(n.Repository+":"+n.Tag, ":") }
 
 // ShortDigest returns the first digits of a digest, as Docker shows them.
@@ -42,7 +42,7 @@ func ShortDigest(digest string) string {
 // MaxVersion bounds the length of the version that an image declares.
 const MaxVersion = 64
 
-var plainVersion = regexp.MustCompile(`^v?\d[\w.+~:-]*$`)
+var versionPattern = regexp.MustCompile(`^v?\d[\w.+~:-]*$`)
 
 // DeclaredVersion returns the version of an image's program; "" if the image does not declare one. Docker's official images have
 // a variable such as MEDIAWIKI_VERSION, and many others have the label that OCI defines.
@@ -57,49 +57,49 @@ func DeclaredVersion(name Name, env []string, labels map[string]string) string {
 			candidates = append(candidates, value)
 		}
 	}
-	// An image inherits the labels of its base, and Ubuntu's base images have this one.
+	// Ignore the version label of images built on Ubuntu, which inherit it from their base image.
 	if labels["org.opencontainers.image.ref.name"] != "ubuntu" || program == "UBUNTU" {
 		candidates = append(candidates, labels["org.opencontainers.image.version"])
 	}
 	for _, version := range candidates {
-		if len(version) <= MaxVersion && plainVersion.MatchString(version) {
+		if len(version) <= MaxVersion && versionPattern.MatchString(version) {
 			return version
 		}
 	}
 	return ""
 }
 
-var numberedTag = regexp.MustCompile(`^(v?)(\d{1,9}(?:\.\d{1,9})*)([^.\d].*)?$`)
+var versionTagPattern = regexp.MustCompile(`^(v?)(\d{1,9}(?:\.\d{1,9})*)([^.\d].*)?$`)
 
 // tagVersion is a tag such as v1.39.16-alpine.
 type tagVersion struct {
 	numbers []int
-	// shape is equal for tags that can be compared: they have the same prefix, count of numbers and suffix.
+	// shape is equal for tags that can be compared: those with the same prefix, number of components and suffix.
 	shape string
 }
 
 func parseTag(tag string) (v tagVersion, ok bool) {
-	found := numberedTag.FindStringSubmatch(tag)
+	found := versionTagPattern.FindStringSubmatch(tag)
 	if found == nil {
 		return v, false
 	}
 	for digits := range strings.SplitSeq(found[2], ".") {
-		number, _ := strconv.Atoi(digits) // the pattern allows only what fits
+		number, _ := strconv.Atoi(digits) // cannot fail, because the pattern allows at most nine digits
 		v.numbers = append(v.numbers, number)
 	}
-	const firstYear = 2000 // a repository may have dates and build numbers beside its versions
+	const firstYear = 2000 // keeps dates and build numbers from being compared with version numbers
 	v.shape = found[1] + strings.Repeat(".", len(v.numbers)) + found[3] + strconv.FormatBool(v.numbers[0] >= firstYear)
 	return v, true
 }
 
-// HasVersionTag reports whether NewerTags can find anything for the name.
+// HasVersionTag reports whether the tag is a version number, so that NewerTags can look for newer ones.
 func (n Name) HasVersionTag() bool {
 	_, ok := parseTag(n.Tag)
 	return ok
 }
 
-// NewerTags chooses among a repository's tags those that are written like the given one and have a higher version. It returns at
-// most two: the highest in which only the last number differs, which is usually a safe update, and the highest of all.
+// NewerTags returns the tags in all that have the same format as tag and a higher version. It returns at most two: the highest that differs only in
+// the last number, which is usually a safe update, and the highest overall.
 func NewerTags(tag string, all []string) []string {
 	own, ok := parseTag(tag)
 	if !ok {

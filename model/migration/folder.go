@@ -14,111 +14,113 @@ import (
 	"github.com/isonomia-mesh/isonomia/model/state"
 )
 
-// Values of state.Schema.Layout. A deployed package keeps its layout, so an upgrade of Isonomia runs nothing.
+// Values of state.Schema.Layout, which selects the rules for finding migrations. A deployed package keeps its layout, so upgrading Isonomia runs no
+// new files.
 const (
-	// PlainLayout is that of release 85000fe: all migrations/*.sql, in the order of bytes. Down files are recorded, because
-	// a node of that release would run them otherwise, but their text is empty.
+	// PlainLayout is the layout of release 85000fe: all migrations/*.sql, sorted bytewise. Down migrations are recorded with an empty text, because a
+	// node of that release would otherwise run them.
 	PlainLayout = 0
-	// ToolLayout is that of the package comment.
+	// ToolLayout follows the conventions of common migration tools, as described in the package comment.
 	ToolLayout = 1
 )
 
-// confSuffix follows the name of a script in that of Flyway's settings for it.
-const confSuffix = ".conf"
+// flywayConfigSuffix is appended to a script's name to get the name of its Flyway settings file.
+const flywayConfigSuffix = ".conf"
 
-// Reason says why a file does not run.
+// Reason says why an SQL file in a package is not executed.
 type Reason string
 
-// TooEarly is the reason for a file that release 85000fe ignored, so that the database may have got its changes otherwise.
+// TooEarly is the Reason for a file that sorts before an applied migration. Release 85000fe ignored it, so its changes may have been applied by other
+// means.
 const TooEarly Reason = "sorts before the last applied migration; to run it, give it a later number"
 
 const (
-	isDown      Reason = "down migrations never run"
-	isHidden    Reason = "hidden files never run"
-	otherFormat Reason = "only *.sql and *.sql.gz run"
-	otherPlace  Reason = "only the package's root and migrations/ are read"
-	isNested    Reason = "in a subdirectory, only migration.sql, up.sql and files with Flyway names run"
-	otherEvent  Reason = "this Flyway callback is for an event that does not occur in Isonomia"
-	isDuplicate Reason = "another file has the same name or version"
-	isDump      Reason = "this is dbmate's schema dump, not a migration"
-	notBaseline Reason = "only the newest baseline runs, and only before all other migrations"
-	inBaseline  Reason = "a baseline migration replaces this file"
-	onlyNew     Reason = "files in the package's root run only in a new database"
-	notYet      Reason = "some nodes run an older release of Isonomia, which does not support this file; the file can run after you upgrade all nodes and deploy a changed package"
+	reasonDownMigration      Reason = "down migrations never run"
+	reasonHiddenFile         Reason = "hidden files never run"
+	reasonNotSQL             Reason = "only *.sql and *.sql.gz run"
+	reasonWrongDirectory     Reason = "only the package's root and migrations/ are read"
+	reasonNestedFile         Reason = "in a subdirectory, only migration.sql, up.sql and files with Flyway names run"
+	reasonUnsupportedEvent   Reason = "this Flyway callback is for an event that does not occur in Isonomia"
+	reasonDuplicate          Reason = "another file has the same name or version"
+	reasonSchemaDump         Reason = "this is dbmate's schema dump, not a migration"
+	reasonUnusedBaseline     Reason = "only the newest baseline runs, and only before all other migrations"
+	reasonReplacedByBaseline Reason = "a baseline migration replaces this file"
+	reasonOnlyForNewDatabase Reason = "files in the package's root run only in a new database"
+	reasonNeedsNodeUpgrade   Reason = "some nodes run an older release of Isonomia, which does not support this file; the file can run after you upgrade all nodes and deploy a changed package"
 )
 
-// Omission is a file that looks like SQL and does not run.
+// Omission is a file that looks like SQL but is not executed, with the reason.
 type Omission struct {
-	Path   string // in the package
+	Path   string // path within the package
 	Reason Reason
 }
 
-// File is a file that may run.
+// File is an SQL file that may be executed.
 type File struct {
-	Migration        // Name is the path below the folder; in Pending's result, the name to record
-	Path      string // in the package
+	Migration        // Name is the path within the Folder; in the result of Pending, it is the name to record
+	Path      string // path within the package
 
-	kind      kind
+	kind      fileKind
 	key       string // see sortKey
 	hasDown   bool
 	variables bool
-	err       error // matters only if the file has to run
+	err       error // reported only if the file has to be executed
 }
 
-// isPlain reports whether release 85000fe saw a file.
-func isPlain(name string) bool {
+// isInPlainLayout reports whether release 85000fe would have found the file: a *.sql file directly in the root or in migrations/.
+func isInPlainLayout(name string) bool {
 	return strings.HasSuffix(name, Suffix) && (path.Dir(name) == Dir || path.Dir(name) == ".")
 }
 
-// Package is the files of a database's package.
+// Package has the files of a database service's package, and their SQL dialect.
 type Package struct {
-	Files   fs.FS // nil: the service has no package
+	Files   fs.FS // nil if the service has no package
 	Dialect Dialect
 }
 
-// Folder is the SQL of a package's root, or its migrations.
+// Folder has the SQL files of either a package's root directory or its migrations directory.
 type Folder struct {
 	pkg     Package
 	dir     string
 	layout  int
 	skipped []string
-	files   []File // in order
-	left    []Omission
+	files   []File // in execution order
+	omitted []Omission
 }
 
-// Root reads the files that fill a new database.
+// Root reads the SQL files in the package's root, which initialize a new database.
 func (p Package) Root() (*Folder, error) {
 	f := &Folder{pkg: p, dir: ".", layout: ToolLayout}
-	names, err := p.list(f.dir, 0)
+	names, err := p.listFiles(f.dir, 0)
 	if err != nil {
 		return nil, err
 	}
-	return f, f.read(names)
+	return f, f.loadFiles(names)
 }
 
-// Migrations reads the migrations as the deployment with this schema did. An instance without a schema has the zero value.
+// Migrations reads the package's migrations by the rules recorded in s. Pass the zero Schema for an instance that has none.
 func (p Package) Migrations(s state.Schema) (*Folder, error) {
 	f := &Folder{pkg: p, dir: p.migrationsDir(), layout: s.Layout, skipped: s.Skipped}
 	if f.dir == "" {
 		return f, nil
 	}
-	names, err := p.list(f.dir, maxDepth)
+	names, err := p.listFiles(f.dir, maxDirectoryDepth)
 	if err != nil {
 		return nil, err
 	}
-	return f, f.read(names)
+	return f, f.loadFiles(names)
 }
 
-// migrationsDir returns Dir as the package spells it; "" if it has none.
+// migrationsDir returns the name of the migrations directory, in the package's capitalization, or "" if there is none.
 func (p Package) migrationsDir() string {
 	if p.Files == nil {
 		return ""
 	}
 	entries, err := fs.ReadDir(p.Files, ".")
 	if err != nil && !errors.Is(err, fs.ErrNotExist) {
-		return Dir // reading it reports the error
+		return Dir // reading this directory will report the error
 	}
-	for _, e := range slices.Backward(entries) { // lower case first
+	for _, e := range slices.Backward(entries) { // backwards, so that a lower-case name wins
 		if strings.EqualFold(e.Name(), Dir) && p.isDir(".", e) {
 			return e.Name()
 		}
@@ -126,7 +128,7 @@ func (p Package) migrationsDir() string {
 	return ""
 }
 
-// isDir follows a link only if it is the directory of migrations or lies directly in it. So there are no loops.
+// isDir reports whether e is a directory. To avoid loops, it follows a symlink only if that is the migrations directory or is directly inside it.
 func (p Package) isDir(parent string, e fs.DirEntry) bool {
 	name := path.Join(parent, e.Name())
 	if e.Type()&fs.ModeSymlink == 0 || !strings.EqualFold(name, Dir) && !strings.EqualFold(parent, Dir) {
@@ -136,10 +138,10 @@ func (p Package) isDir(parent string, e fs.DirEntry) bool {
 	return err == nil && info.IsDir()
 }
 
-const maxDepth = 32
+const maxDirectoryDepth = 32
 
-// list returns the files below dir, down to depth directories.
-func (p Package) list(dir string, depth int) (names []string, err error) {
+// listFiles returns the files under dir, descending at most depth directories.
+func (p Package) listFiles(dir string, depth int) (names []string, err error) {
 	if p.Files == nil {
 		return nil, nil
 	}
@@ -151,7 +153,7 @@ func (p Package) list(dir string, depth int) (names []string, err error) {
 		if !p.isDir(dir, e) {
 			names = append(names, e.Name())
 		} else if depth > 0 {
-			below, err := p.list(path.Join(dir, e.Name()), depth-1)
+			below, err := p.listFiles(path.Join(dir, e.Name()), depth-1)
 			if err != nil {
 				return nil, err
 			}
@@ -163,13 +165,13 @@ func (p Package) list(dir string, depth int) (names []string, err error) {
 	return names, nil
 }
 
-// elsewhere returns the SQL that is in neither folder.
-func (p Package) elsewhere() (left []Omission, err error) {
-	names, err := p.list(".", maxDepth)
+// misplacedSQLFiles returns the SQL files that are neither in the package's root nor under its migrations directory.
+func (p Package) misplacedSQLFiles() (left []Omission, err error) {
+	names, err := p.listFiles(".", maxDirectoryDepth)
 	migrations := p.migrationsDir()
 	for _, name := range names {
 		if top, _, nested := strings.Cut(name, "/"); nested && top != migrations && looksLikeSQL(name) {
-			left = append(left, Omission{name, otherPlace})
+			left = append(left, Omission{name, reasonWrongDirectory})
 		}
 	}
 	return left, err
@@ -177,24 +179,24 @@ func (p Package) elsewhere() (left []Omission, err error) {
 
 func (f *Folder) isRoot() bool { return f.dir == "." }
 
-func (f *Folder) read(names []string) error {
-	all := siblings{}
+func (f *Folder) loadFiles(names []string) error {
+	all := fileNameSet{}
 	for _, name := range names {
 		all.add(name)
 	}
 	for _, name := range names {
-		file := File{Migration: Migration{Name: name}, Path: path.Join(f.dir, name), kind: all.kind(name), key: sortKey(name)}
-		why := f.excludes(file)
+		file := File{Migration: Migration{Name: name}, Path: path.Join(f.dir, name), kind: all.classify(name), key: sortKey(name)}
+		why := f.exclusionReason(file)
 		switch {
-		case f.layout == PlainLayout && isPlain(file.Path):
-			if file.key = name; file.kind != down {
-				file.kind = versioned
+		case f.layout == PlainLayout && isInPlainLayout(file.Path):
+			if file.key = name; file.kind != kindDown {
+				file.kind = kindVersioned
 			}
 			f.files = append(f.files, file)
 		case f.layout != PlainLayout && why == "":
 			f.files = append(f.files, file)
-		case looksLikeSQL(name) || !f.isRoot() && isProgram(name):
-			f.left = append(f.left, Omission{file.Path, cmp.Or(why, notYet)})
+		case looksLikeSQL(name) || !f.isRoot() && looksLikeCodeMigration(name):
+			f.omitted = append(f.omitted, Omission{file.Path, cmp.Or(why, reasonNeedsNodeUpgrade)})
 		}
 	}
 	if len(f.files) > MaxFiles {
@@ -204,50 +206,50 @@ func (f *Folder) read(names []string) error {
 	slices.SortFunc(f.files, func(a, b File) int { return cmp.Or(cmp.Compare(a.key, b.key), cmp.Compare(a.Name, b.Name)) })
 	total := 0
 	for i := range f.files {
-		if total += f.examine(&f.files[i]); total > MaxBytes && !f.isRoot() && f.layout != PlainLayout {
+		if total += f.analyzeFile(&f.files[i]); total > MaxBytes && !f.isRoot() && f.layout != PlainLayout {
 			return fmt.Errorf("%s: %w", f.dir, errTooLarge)
 		}
 	}
 	return nil
 }
 
-// isProgram reports whether a file seems to be a migration in a programming language.
-func isProgram(name string) bool {
+// looksLikeCodeMigration reports whether a file seems to be a migration written in a programming language, not SQL.
+func looksLikeCodeMigration(name string) bool {
 	version := strings.TrimLeft(path.Base(name), "Vv")
 	return slices.Contains([]string{".go", ".java", ".kt", ".js", ".ts", ".py", ".sh"}, path.Ext(name)) && isDigit(version[0])
 }
 
-// excludes returns why a file runs on no database, or "".
-func (f *Folder) excludes(file File) Reason {
-	prefix, _ := flyway(file.Name)
+// exclusionReason returns why a file is never executed on any database, or "".
+func (f *Folder) exclusionReason(file File) Reason {
+	prefix, _ := parseFlywayName(file.Name)
 	switch {
 	case !isSQL(file.Name):
-		return otherFormat
-	case file.kind == hidden:
-		return isHidden
-	case file.kind == down:
-		return isDown
-	case file.kind == callback && !slices.Contains(events, event(file.Name)):
-		return otherEvent
-	case file.kind == versioned && prefix == 0 && strings.Contains(file.Name, "/") && !ownsDirectory(file.Name):
-		return isNested
-	case f.isRoot() && lowerBase(file.Name) == "schema" && f.pkg.isDbmateDump(file.Path):
-		return isDump
+		return reasonNotSQL
+	case file.kind == kindHidden:
+		return reasonHiddenFile
+	case file.kind == kindDown:
+		return reasonDownMigration
+	case file.kind == kindCallback && !slices.Contains(supportedFlywayEvents, callbackEvent(file.Name)):
+		return reasonUnsupportedEvent
+	case file.kind == kindVersioned && prefix == 0 && strings.Contains(file.Name, "/") && !isDirectoryPerMigration(file.Name):
+		return reasonNestedFile
+	case f.isRoot() && lowerCaseBaseName(file.Name) == "schema" && f.pkg.isDbmateDump(file.Path):
+		return reasonSchemaDump
 	}
 	return ""
 }
 
-// isDbmateDump reports whether a file is dbmate's dump, and the package has the first of the migrations that it lists.
+// isDbmateDump reports whether a file is dbmate's schema dump, and the package contains the first migration that the dump lists.
 func (p Package) isDbmateDump(name string) bool {
-	raw, _ := readFile(p.Files, name) // if it cannot be read, running it says so
-	_, versions, _ := strings.Cut(decode(raw), "\n-- Dbmate schema migrations")
+	raw, _ := readFile(p.Files, name) // a read error is reported later, when the file is executed
+	_, versions, _ := strings.Cut(normalizeText(raw), "\n-- Dbmate schema migrations")
 	_, versions, _ = strings.Cut(versions, "('")
 	first, _, found := strings.Cut(versions, "'")
-	names, _ := p.list(cmp.Or(p.migrationsDir(), Dir), 0)
+	names, _ := p.listFiles(cmp.Or(p.migrationsDir(), Dir), 0)
 	return found && slices.ContainsFunc(names, func(n string) bool { return strings.HasPrefix(n, first) })
 }
 
-// dropDuplicates keeps x.sql rather than x.sql.gz, and V1__x.sql rather than archive/V1__y.sql.
+// dropDuplicates keeps one file per name or version: x.sql rather than x.sql.gz, and V1__x.sql rather than archive/V1__y.sql.
 func (f *Folder) dropDuplicates() {
 	slices.SortFunc(f.files, func(a, b File) int {
 		return cmp.Or(strings.Count(a.Name, "/")-strings.Count(b.Name, "/"), len(a.Name)-len(b.Name), cmp.Compare(b.Name, a.Name))
@@ -255,49 +257,49 @@ func (f *Folder) dropDuplicates() {
 	stems, versions := map[string]bool{}, map[string]int{}
 	var kept []File
 	for _, file := range f.files {
-		prefix, version := flyway(file.Name)
+		prefix, version := parseFlywayName(file.Name)
 		i, taken := versions[string(prefix)+version]
 		taken = taken && version != "" && path.Dir(kept[i].Name) != path.Dir(file.Name)
 		if taken && strings.Contains(kept[i].Name, "/") {
 			kept[i].err = fmt.Errorf("%s has the same migration version: keep only the migrations directory for this database in the package", file.Path)
 		}
-		if taken || stems[identity(file.Name)] {
-			f.left = append(f.left, Omission{file.Path, isDuplicate})
+		if taken || stems[migrationID(file.Name)] {
+			f.omitted = append(f.omitted, Omission{file.Path, reasonDuplicate})
 			continue
 		}
-		stems[identity(file.Name)], versions[string(prefix)+version] = true, len(kept)
+		stems[migrationID(file.Name)], versions[string(prefix)+version] = true, len(kept)
 		kept = append(kept, file)
 	}
 	f.files = kept
 }
 
-// examine fills in what the text of a file says, and returns its size.
-func (f *Folder) examine(file *File) int {
+// analyzeFile reads a file, fills in its digest and the flags from its annotations, and returns its size.
+func (f *Folder) analyzeFile(file *File) int {
 	raw, err := readFile(f.pkg.Files, file.Path)
 	if file.err = cmp.Or(file.err, err); errors.Is(err, errTooLarge) {
 		return MaxBytes
 	}
-	text := decode(raw)
-	if file.Digest = digest(withLF(text)); f.layout == PlainLayout {
+	text := normalizeText(raw)
+	if file.Digest = digest(crlfToLF(text)); f.layout == PlainLayout {
 		file.Digest = digest(raw)
 	}
-	if i := strings.IndexByte(text, 0); i >= 0 && (f.pkg.Dialect != MySQL || i < 2) { // MySQL has them in binary strings
+	if i := strings.IndexByte(text, 0); i >= 0 && (f.pkg.Dialect != MySQL || i < 2) { // MySQL dumps may contain zero bytes in binary strings
 		file.err = fmt.Errorf("line %d has a zero byte: save the file as SQL text in UTF-8", 1+strings.Count(text[:i], "\n"))
 	}
 	if !f.isRoot() {
 		m, err := Read(file.Name, []byte(text[:min(len(text), maxHeader)]))
-		file.Compatible, file.Alone, file.err = m.Compatible, m.Alone || f.confSaysAlone(file.Path), cmp.Or(file.err, err)
+		file.Compatible, file.Alone, file.err = m.Compatible, m.Alone || f.configDisablesTransaction(file.Path), cmp.Or(file.err, err)
 	}
-	s := f.script(*file, text)
-	prefix, _ := flyway(file.Name)
+	s := f.buildScript(*file, text)
+	prefix, _ := parseFlywayName(file.Name)
 	file.Alone, file.hasDown = s.alone, s.hasDown
-	file.variables = s.variables || (prefix != 0 || file.kind == callback) && strings.Contains(s.text, "${")
+	file.variables = s.variables || (prefix != 0 || file.kind == kindCallback) && strings.Contains(s.text, "${")
 	return len(raw)
 }
 
-func (f *Folder) confSaysAlone(name string) bool {
-	conf, _ := readFile(f.pkg.Files, name+confSuffix) // few scripts have one
-	for line := range strings.Lines(decode(conf)) {
+func (f *Folder) configDisablesTransaction(name string) bool {
+	conf, _ := readFile(f.pkg.Files, name+flywayConfigSuffix) // ignore errors, because most scripts have no settings file
+	for line := range strings.Lines(normalizeText(conf)) {
 		if strings.EqualFold(strings.Join(strings.Fields(line), ""), "executeInTransaction=false") {
 			return true
 		}
@@ -305,14 +307,14 @@ func (f *Folder) confSaysAlone(name string) bool {
 	return false
 }
 
-func (f *Folder) script(file File, text string) script {
-	if file.kind == down {
-		return script{hasDown: true}
+func (f *Folder) buildScript(file File, text string) sqlScript {
+	if file.kind == kindDown {
+		return sqlScript{hasDown: true}
 	}
-	s := f.pkg.Dialect.upParts(text)
+	s := f.pkg.Dialect.removeDownSections(text)
 	s.alone = s.alone || file.Alone
 	if f.pkg.Dialect != MySQL && !f.isRoot() {
-		s = f.pkg.Dialect.fitTransaction(s)
+		s = f.pkg.Dialect.adaptToTransaction(s)
 	}
 	return s
 }
@@ -320,27 +322,27 @@ func (f *Folder) script(file File, text string) script {
 // Text returns the SQL to run for a file.
 func (f *Folder) Text(file File) (string, error) {
 	raw, err := readFile(f.pkg.Files, file.Path)
-	text := f.script(file, decode(raw)).text
+	text := f.buildScript(file, normalizeText(raw)).text
 	if f.pkg.Dialect == MySQL {
-		text = delimit(text)
+		text = withMySQLDelimiter(text)
 	}
 	return text, err
 }
 
-// Stream calls run with the Text of a file. One that needs no change is not held in memory meanwhile.
+// Stream calls run with a reader for the file's Text. A large file that needs no rewriting is streamed from disk instead of kept in memory.
 func (f *Folder) Stream(file File, run func(io.Reader) error) error {
 	text, err := f.Text(file)
 	if err != nil {
 		return err
 	}
 	size, stored := len(text), sha256.New()
-	if size < largeText {
+	if size < largeTextBytes {
 		return run(strings.NewReader(text))
 	}
-	if _, err := copyFile(stored, f.pkg.Files, file.Path); err != nil || shortSum(stored) != digest(text) {
-		makeRoom(size)
+	if _, err := copyFile(stored, f.pkg.Files, file.Path); err != nil || shortHexDigest(stored) != digest(text) {
+		freeMemoryBeforeCopy(size)
 		return run(strings.NewReader(text))
 	}
-	makeRoom(size)
+	freeMemoryBeforeCopy(size)
 	return withFile(f.pkg.Files, file.Path, run)
 }

@@ -11,34 +11,34 @@ import (
 )
 
 const (
-	// ToolVersion is the first version of State whose members all know ToolLayout.
+	// ToolVersion is the first State version in which all nodes support ToolLayout.
 	ToolVersion = 7
-	// MaxSkipped bounds state.Schema.Skipped.
+	// MaxSkipped is the maximum length of state.Schema.Skipped.
 	MaxSkipped = 400
 )
 
-// Deployed is the package that a database has now. A plan concludes the database's record from it.
+// Deployed is a database's currently deployed package. The planner infers from it which migrations have been applied.
 type Deployed struct {
 	Package Package
 	Schema  state.Schema
 }
 
-// Run is a file that a deployment runs.
+// Run is an SQL file that a deployment will execute, with notes for the user.
 type Run struct {
-	Path  string // in the package
+	Path  string // path within the package
 	Notes []string
 }
 
-// Forecast is what a deployment does with the SQL of a package.
+// Forecast says which SQL files of a package a deployment will execute or skip.
 type Forecast struct {
-	// Schema continues the deployed one. So it changes only if something runs, whatever else happens to the files.
+	// Schema is derived from the deployed schema, so it changes only if a file is executed, whatever else happens to the files.
 	Schema state.Schema
 	Run    []Run
 	Left   []Omission
 }
 
-// record returns what the database has had, and the digest of its package's root.
-func (d *Deployed) record() (r record, first string, err error) {
+// inferHistory returns the migrations that the deployed package has applied, and the digest of the SQL files in its root.
+func (d *Deployed) inferHistory() (r appliedHistory, first string, err error) {
 	if d == nil {
 		return r, "", nil
 	}
@@ -48,7 +48,7 @@ func (d *Deployed) record() (r record, first string, err error) {
 	}
 	var done []Done
 	for _, file := range f.files {
-		if !slices.Contains(f.skipped, identity(file.Name)) {
+		if !slices.Contains(f.skipped, migrationID(file.Name)) {
 			done = append(done, Done{Name: file.Name, Digest: file.Digest, Compatible: file.Compatible, Finished: true})
 		}
 	}
@@ -56,59 +56,58 @@ func (d *Deployed) record() (r record, first string, err error) {
 	if err != nil {
 		return r, "", err
 	}
-	return newRecord(done), root.digest(), nil
+	return newAppliedHistory(done), root.digest(), nil
 }
 
 func (f *Folder) digest() (sum string) {
 	for _, file := range f.files {
-		sum = digest(sum, identity(file.Name), "\x00", file.Digest)
+		sum = digest(sum, migrationID(file.Name), "\x00", file.Digest)
 	}
 	return sum
 }
 
-// Forecast returns what deploying the package does to a database; had is nil if that is new.
-// Of rules, only Layout and Skipped count.
+// Forecast returns what deploying the package does to a database. had is nil for a new database. Only rules.Layout and rules.Skipped are used.
 func (p Package) Forecast(had *Deployed, rules state.Schema) (out Forecast, err error) {
-	r, first, errHad := had.record()
+	r, first, errHad := had.inferHistory()
 	root, errRoot := p.Root()
 	f, errMigrations := p.Migrations(rules)
-	elsewhere, errElsewhere := p.elsewhere()
+	elsewhere, errElsewhere := p.misplacedSQLFiles()
 	if err := cmp.Or(errHad, errRoot, errMigrations, errElsewhere); err != nil {
 		return out, err
 	}
-	fill, unused := root.choose(record{})
-	run, left := f.choose(r)
-	// A conflict is for the database to refuse: the deployed migration may have failed, and this is its repair.
+	fill, unused := root.selectFilesToRun(appliedHistory{})
+	run, left := f.selectFilesToRun(r)
+	// Leave conflicts for the database to reject: the deployed migration may have failed, and this may be the corrected version.
 	changed, unknown := f.conflicts(r)
 	run = append(changed, run...)
 	if had != nil {
 		out.Schema, fill, unused = had.Schema, nil, nil
 		for _, file := range root.files {
-			unused = append(unused, Omission{file.Path, onlyNew})
+			unused = append(unused, Omission{file.Path, reasonOnlyForNewDatabase})
 		}
 	}
-	out.Schema = f.advance(out.Schema, run, len(unknown))
+	out.Schema = f.schemaAfterRun(out.Schema, run, len(unknown))
 	if out.Schema.First == "" || first != root.digest() {
 		out.Schema.First = root.digest()
 	}
 	if had != nil {
-		out.Schema.Skipped, err = f.skips(left)
+		out.Schema.Skipped, err = f.skippedNames(left)
 	}
-	out.Left = slices.Concat(root.left, unused, f.left, left, elsewhere)
+	out.Left = slices.Concat(root.omitted, unused, f.omitted, left, elsewhere)
 	for _, file := range fill {
-		out.Run = append(out.Run, Run{file.Path, append([]string{"if the database is new"}, notes(record{}, file)...)})
+		out.Run = append(out.Run, Run{file.Path, append([]string{"if the database is new"}, planNotesForFile(appliedHistory{}, file)...)})
 	}
 	for _, file := range run {
-		if file.kind == down {
-			out.Left = append(out.Left, Omission{file.Path, isDown})
+		if file.kind == kindDown {
+			out.Left = append(out.Left, Omission{file.Path, reasonDownMigration})
 		} else {
-			out.Run = append(out.Run, Run{file.Path, notes(r, file)})
+			out.Run = append(out.Run, Run{file.Path, planNotesForFile(r, file)})
 		}
 	}
-	return out, errors.Join(err, unreadable(fill), unreadable(run))
+	return out, errors.Join(err, firstFileError(fill), firstFileError(run))
 }
 
-// Guess is Forecast for a database whose deployed package is not at hand, so that any migration may be new to it.
+// Guess is like Forecast for a database whose deployed package is unavailable, so that any migration may be new to it.
 func (p Package) Guess(now, rules state.Schema) (Forecast, error) {
 	out, err := p.Forecast(nil, rules)
 	for i, r := range out.Run {
@@ -116,17 +115,17 @@ func (p Package) Guess(now, rules state.Schema) (Forecast, error) {
 			out.Run[i].Notes = append(r.Notes, "unless the database's migration history shows that the file has already run or is to be skipped")
 		}
 	}
-	if out.Schema.Count > 0 { // the counts of two histories do not compare: the database judges
+	if out.Schema.Count > 0 { // the counts of two different histories cannot be compared, so the database decides
 		out.Schema.Count = max(out.Schema.Count, now.Count)
 	}
 	out.Schema.Skipped = rules.Skipped
 	return out, err
 }
 
-// advance returns the schema after a run, for a package that lacks some incompatible migrations of s.
-func (f *Folder) advance(s state.Schema, run []File, lacks int) state.Schema {
-	migrations := slices.DeleteFunc(slices.Clone(run), func(file File) bool { return file.kind == callback })
-	if lacks > len(migrations) { // an older package: Between says Back
+// schemaAfterRun returns schema s after executing run. lacks is the number of s's incompatible migrations that the package does not contain.
+func (f *Folder) schemaAfterRun(s state.Schema, run []File, lacks int) state.Schema {
+	migrations := slices.DeleteFunc(slices.Clone(run), func(file File) bool { return file.kind == kindCallback })
+	if lacks > len(migrations) { // the package is older than the schema, so Between will return Back
 		s = state.Schema{ID: digest(f.digest()), Count: max(0, s.Count-lacks), First: s.First}
 	} else {
 		if len(migrations) > 0 {
@@ -137,16 +136,16 @@ func (f *Folder) advance(s state.Schema, run []File, lacks int) state.Schema {
 			s = after(s, file.Migration)
 		}
 	}
-	if s.Layout = PlainLayout; s.Count+len(f.files)+len(f.left) > 0 { // else the instance needs no schema
+	if s.Layout = PlainLayout; s.Count+len(f.files)+len(f.omitted) > 0 { // a package without migrations needs no schema, and keeps the zero layout
 		s.Layout = f.layout
 	}
 	return s
 }
 
-// skips returns what must stay left out even if an older snapshot is restored, for which no plan lists files.
-func (f *Folder) skips(left []Omission) (names []string, err error) {
+// skippedNames returns the migrations to record as skipped, so that they stay skipped when an older snapshot is restored without a plan of files.
+func (f *Folder) skippedNames(left []Omission) (names []string, err error) {
 	for _, o := range left {
-		names = append(names, identity(strings.TrimPrefix(o.Path, f.dir+"/")))
+		names = append(names, migrationID(strings.TrimPrefix(o.Path, f.dir+"/")))
 	}
 	if len(names) > MaxSkipped {
 		return nil, fmt.Errorf("%d migrations, such as %s, sort before the last applied migration; the limit is %d: remove them from the package", len(names), left[0].Path, MaxSkipped)
@@ -154,14 +153,14 @@ func (f *Folder) skips(left []Omission) (names []string, err error) {
 	return names, nil
 }
 
-func notes(r record, file File) (all []string) {
+func planNotesForFile(r appliedHistory, file File) (all []string) {
 	for _, n := range []struct {
 		holds bool
 		text  string
 	}{
-		{file.kind == versioned && r.has(file), "the file was changed: the deployment fails if this migration has already run"},
-		{file.kind == versioned && !r.has(file) && sortKey(file.Name) < r.last, "out of order: later migrations have already run"},
-		{file.kind == repeatable && r.has(file), "runs again, because the file changed"},
+		{file.kind == kindVersioned && r.wasApplied(file), "the file was changed: the deployment fails if this migration has already run"},
+		{file.kind == kindVersioned && !r.wasApplied(file) && sortKey(file.Name) < r.last, "out of order: later migrations have already run"},
+		{file.kind == kindRepeatable && r.wasApplied(file), "runs again, because the file changed"},
 		{file.hasDown, "the down section of the file is skipped"},
 		{file.Alone, "does not run in a single transaction"},
 		{file.variables, "placeholders such as ${name} are not replaced"},
@@ -173,29 +172,29 @@ func notes(r record, file File) (all []string) {
 	return all
 }
 
-// Waiting returns the migrations that do not run as long as a deployed package keeps its schema's layout.
+// Waiting returns the migrations that are not executed because the deployed package still uses an older layout.
 func (d *Deployed) Waiting() ([]Omission, error) {
 	f, err := d.Package.Migrations(d.Schema)
 	if err != nil {
 		return nil, err
 	}
-	return slices.DeleteFunc(f.left, func(o Omission) bool { return o.Reason != notYet }), nil
+	return slices.DeleteFunc(f.omitted, func(o Omission) bool { return o.Reason != reasonNeedsNodeUpgrade }), nil
 }
 
-// CheckPlain returns an error if a node of release 85000fe would run a down part of the package, or keep a wrong order.
+// CheckPlain returns an error if a node of release 85000fe would execute a down migration of the package, or execute files in the wrong order.
 func (p Package) CheckPlain(had *Deployed) error {
-	r, _, errHad := had.record()
+	r, _, errHad := had.inferHistory()
 	plain, errPlain := p.Migrations(state.Schema{})
 	root, errRoot := p.Root()
 	if err := cmp.Or(errHad, errPlain, errRoot); err != nil {
 		return err
 	}
-	run, _ := plain.choose(r)
-	name := misread(run)
+	run, _ := plain.selectFilesToRun(r)
+	name := firstFileUnsupportedByOldRelease(run)
 	if had == nil {
-		name = cmp.Or(name, misread(root.files))
-		if i := slices.IndexFunc(root.left, func(o Omission) bool { return isPlain(o.Path) }); i >= 0 {
-			name = root.left[i].Path
+		name = cmp.Or(name, firstFileUnsupportedByOldRelease(root.files))
+		if i := slices.IndexFunc(root.omitted, func(o Omission) bool { return isInPlainLayout(o.Path) }); i >= 0 {
+			name = root.omitted[i].Path
 		}
 	}
 	if name != "" {
@@ -204,10 +203,10 @@ func (p Package) CheckPlain(had *Deployed) error {
 	return nil
 }
 
-func misread(run []File) string {
+func firstFileUnsupportedByOldRelease(run []File) string {
 	for i, file := range run {
 		inOrder := i == 0 || run[i-1].Name < file.Name && sortKey(run[i-1].Name) <= sortKey(file.Name)
-		if !inOrder || file.hasDown || !isPlain(file.Path) || (siblings{}).kind(file.Name) != versioned {
+		if !inOrder || file.hasDown || !isInPlainLayout(file.Path) || (fileNameSet{}).classify(file.Name) != kindVersioned {
 			return file.Path
 		}
 	}

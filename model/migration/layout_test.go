@@ -246,10 +246,10 @@ func TestScripts(t *testing.T) {
 			t.Errorf("%q runs as %q, alone: %v, %v", c.text, got, f.files[0].Alone, err)
 		}
 	}
-	if f, _ := packageOf("V1__a.sql", "V1__a.sql.conf=executeInTransaction = false\r\n").Migrations(tools); !f.files[0].Alone || len(f.left) > 0 {
+	if f, _ := packageOf("V1__a.sql", "V1__a.sql.conf=executeInTransaction = false\r\n").Migrations(tools); !f.files[0].Alone || len(f.omitted) > 0 {
 		t.Errorf("with Flyway's settings: %+v", f)
 	}
-	if text := "a 'b\r\nc';\n"; decode(text) != text {
+	if text := "a 'b\r\nc';\n"; normalizeText(text) != text {
 		t.Error("a line end in a value was changed")
 	}
 }
@@ -283,11 +283,11 @@ func FuzzLayout(f *testing.F) {
 	f.Add("afterMigrate__a#2.sql", "\xff\xfea\x00")
 	f.Fuzz(func(t *testing.T, name, text string) {
 		const never = "DROP TABLE everything"
-		if !fs.ValidPath(name) || strings.Contains(name, "=") || strings.Count(name, "/") > maxDepth || strings.Contains(text, never) {
+		if !fs.ValidPath(name) || strings.Contains(name, "=") || strings.Count(name, "/") > maxDirectoryDepth || strings.Contains(text, never) {
 			return
 		}
 		for _, dialect := range []Dialect{SQLite, PostgreSQL, MySQL} {
-			if s := dialect.fitTransaction(dialect.upParts("-- +goose Up\n" + decode(text) + "\n-- +goose Down\n" + never)); strings.Contains(delimit(s.text), never) {
+			if s := dialect.adaptToTransaction(dialect.removeDownSections("-- +goose Up\n" + normalizeText(text) + "\n-- +goose Down\n" + never)); strings.Contains(withMySQLDelimiter(s.text), never) {
 				t.Fatalf("it runs %q", s.text)
 			}
 			p := Package{packageOf(name+"="+text, "0.sql").Files, dialect}

@@ -8,19 +8,19 @@ import (
 	"strings"
 )
 
-// kind is what the name of a file says about when it runs.
-type kind int
+// fileKind says when an SQL file is executed, as indicated by its name.
+type fileKind int
 
 const (
-	versioned  kind = iota // once
-	baseline               // Flyway's B: instead of the versions up to its own, if none has run
-	repeatable             // Flyway's R: after the others, whenever it has changed
-	callback               // at an event of Flyway
-	down
-	hidden
+	kindVersioned  fileKind = iota // executed once
+	kindBaseline                   // Flyway's B prefix: replaces all versions up to its own, if none has been applied
+	kindRepeatable                 // Flyway's R prefix: executed after the others, whenever it has changed
+	kindCallback                   // executed at a Flyway event, such as beforeMigrate
+	kindDown
+	kindHidden
 )
 
-// The events of Flyway at which callbacks run.
+// The Flyway events for which callbacks are supported.
 const (
 	beforeMigrate       = "beforemigrate"
 	beforeEachMigrate   = "beforeeachmigrate"
@@ -30,9 +30,9 @@ const (
 )
 
 var (
-	events = []string{beforeMigrate, beforeEachMigrate, afterEachMigrate, afterMigrateApplied, afterMigrate}
-	// eventSubjects stand between "before" or "after" and an optional "error" in the names of all of Flyway's events.
-	eventSubjects = strings.Fields(`migrate eachmigrate eachmigratestatement migrateapplied repeatables versioned
+	supportedFlywayEvents = []string{beforeMigrate, beforeEachMigrate, afterEachMigrate, afterMigrateApplied, afterMigrate}
+	// flywayEventSubjects lists the middle parts of Flyway's event names, between "before" or "after" and an optional "error".
+	flywayEventSubjects = strings.Fields(`migrate eachmigrate eachmigratestatement migrateapplied repeatables versioned
 		undo eachundo eachundostatement clean info validate baseline repair connect createschema`)
 )
 
@@ -48,8 +48,8 @@ func cutSuffixFold(s, suffix string) (string, bool) {
 	return s, false
 }
 
-// stem returns a name without .sql or .sql.gz.
-func stem(name string) string {
+// trimSQLSuffix returns a file name without .sql or .sql.gz.
+func trimSQLSuffix(name string) string {
 	unpacked, _ := cutSuffixFold(name, gzipSuffix)
 	if s, ok := cutSuffixFold(unpacked, Suffix); ok {
 		return s
@@ -57,29 +57,29 @@ func stem(name string) string {
 	return name
 }
 
-// identity stays the same if a file is compressed, or if one of Flyway's versions moves to another directory.
-func identity(name string) string {
-	if _, version := flyway(name); version != "" {
+// migrationID identifies a migration even after its file is compressed or, for a versioned Flyway file, moved to another directory.
+func migrationID(name string) string {
+	if _, version := parseFlywayName(name); version != "" {
 		name = path.Base(name)
 	}
-	return stem(name)
+	return trimSQLSuffix(name)
 }
 
-func isSQL(name string) bool { return stem(name) != name }
+func isSQL(name string) bool { return trimSQLSuffix(name) != name }
 
-func lowerBase(name string) string { return strings.ToLower(path.Base(stem(name))) }
+func lowerCaseBaseName(name string) string { return strings.ToLower(path.Base(trimSQLSuffix(name))) }
 
 // looksLikeSQL reports whether the author of a file may expect it to run.
 func looksLikeSQL(name string) bool {
 	base := strings.ToLower(path.Base(name))
-	return !strings.HasSuffix(base, confSuffix) && slices.ContainsFunc(strings.Split(base, ".")[1:], func(extension string) bool {
+	return !strings.HasSuffix(base, flywayConfigSuffix) && slices.ContainsFunc(strings.Split(base, ".")[1:], func(extension string) bool {
 		return slices.Contains([]string{"sql", "psql", "pgsql", "mysql", "ddl", "dump"}, strings.TrimRight(extension, "~ "))
 	})
 }
 
-// flyway returns the prefix, in lower case, and the version of a name such as V1.10__x.sql or R__x.sql; 0 for other names.
-func flyway(name string) (prefix byte, version string) {
-	head, _, described := strings.Cut(lowerBase(name), "__")
+// parseFlywayName returns the lower-case prefix and the version of a name such as V1.10__x.sql or R__x.sql. The prefix is 0 for other names.
+func parseFlywayName(name string) (prefix byte, version string) {
+	head, _, described := strings.Cut(lowerCaseBaseName(name), "__")
 	switch {
 	case head == "r" && described:
 		return 'r', ""
@@ -91,40 +91,40 @@ func flyway(name string) (prefix byte, version string) {
 	return 0, ""
 }
 
-// event returns the event of a callback, in lower case; "" for other names.
-func event(name string) string {
-	head, _, _ := strings.Cut(lowerBase(name), "__")
+// callbackEvent returns the lower-case Flyway event that a callback file is named after, or "" for other files.
+func callbackEvent(name string) string {
+	head, _, _ := strings.Cut(lowerCaseBaseName(name), "__")
 	for _, when := range []string{"before", "after"} {
-		if subject, ok := strings.CutPrefix(head, when); ok && slices.Contains(eventSubjects, strings.TrimSuffix(subject, "error")) {
+		if subject, ok := strings.CutPrefix(head, when); ok && slices.Contains(flywayEventSubjects, strings.TrimSuffix(subject, "error")) {
 			return head
 		}
 	}
 	return ""
 }
 
-// siblings is a set of names, each as its stem in lower case.
-type siblings map[string]bool
+// fileNameSet is a set of the files in one folder, by lower-case name without the SQL suffix.
+type fileNameSet map[string]bool
 
-func (s siblings) add(name string) { s[strings.ToLower(stem(name))] = true }
+func (s fileNameSet) add(name string) { s[strings.ToLower(trimSQLSuffix(name))] = true }
 
-func (s siblings) kind(name string) kind {
-	prefix, _ := flyway(name)
+func (s fileNameSet) classify(name string) fileKind {
+	prefix, _ := parseFlywayName(name)
 	switch {
 	case strings.HasPrefix(name, ".") || strings.Contains(name, "/."):
-		return hidden
-	case prefix == 'u' || s.isDown(strings.ToLower(stem(name))):
-		return down
+		return kindHidden
+	case prefix == 'u' || s.isDownMigration(strings.ToLower(trimSQLSuffix(name))):
+		return kindDown
 	case prefix == 'b':
-		return baseline
+		return kindBaseline
 	case prefix == 'r':
-		return repeatable
-	case event(name) != "":
-		return callback
+		return kindRepeatable
+	case callbackEvent(name) != "":
+		return kindCallback
 	}
-	return versioned
+	return kindVersioned
 }
 
-func (s siblings) isDown(name string) bool {
+func (s fileNameSet) isDownMigration(name string) bool {
 	if version, ok := strings.CutPrefix(name, "u"); ok && version != "" && isDigit(version[0]) && s["v"+version] {
 		return true
 	}
@@ -132,7 +132,7 @@ func (s siblings) isDown(name string) bool {
 		if strings.HasSuffix(name, "."+word) || slices.Contains(strings.Split(name, "/"), word) {
 			return true
 		}
-		for _, dash := range []string{"_", "-"} { // without a partner, 7_scale_down.sql is an ordinary migration
+		for _, dash := range []string{"_", "-"} { // without a matching up file, 7_scale_down.sql is an ordinary migration
 			if rest, ok := strings.CutSuffix(name, dash+word); ok && (s[rest] || s[rest+dash+"up"]) {
 				return true
 			}
@@ -141,42 +141,42 @@ func (s siblings) isDown(name string) bool {
 	return false
 }
 
-// ownsDirectory reports whether a name is DIRECTORY/migration.sql or DIRECTORY/up.sql.
-func ownsDirectory(name string) bool {
-	return strings.Count(name, "/") == 1 && (lowerBase(name) == "migration" || lowerBase(name) == "up")
+// isDirectoryPerMigration reports whether a name is DIRECTORY/migration.sql or DIRECTORY/up.sql.
+func isDirectoryPerMigration(name string) bool {
+	return strings.Count(name, "/") == 1 && (lowerCaseBaseName(name) == "migration" || lowerCaseBaseName(name) == "up")
 }
 
-// sortKey returns a string whose bytes sort as the file does: by its version, then by its name with numbers by value.
+// sortKey returns a string that sorts bytewise in execution order: by version, and then by name, comparing numbers by value.
 func sortKey(name string) string {
-	if !ownsDirectory(name) {
+	if !isDirectoryPerMigration(name) {
 		name = path.Base(name)
 	}
-	switch prefix, version := flyway(name); {
-	case prefix == 'r' || event(name) != "":
-		_, description, _ := strings.Cut(stem(name), "__")
-		return "\xff" + numbersByValue(strings.ReplaceAll(description, "_", " "))
+	switch prefix, version := parseFlywayName(name); {
+	case prefix == 'r' || callbackEvent(name) != "":
+		_, description, _ := strings.Cut(trimSQLSuffix(name), "__")
+		return "\xff" + naturalSortKey(strings.ReplaceAll(description, "_", " "))
 	case prefix != 0:
-		return "V" + version + "\x00" + numbersByValue(name)
+		return "V" + version + "\x00" + naturalSortKey(name)
 	}
 	start := strings.IndexAny(name, digits)
 	if start < 0 {
 		return name
 	}
 	version := strings.TrimRight(name[start:len(name)-len(strings.TrimLeft(name[start:], digits+"."))], ".")
-	return name[:start] + versionKey(version) + "\x00" + numbersByValue(name[start+len(version):])
+	return name[:start] + versionKey(version) + "\x00" + naturalSortKey(name[start+len(version):])
 }
 
-// versionKey makes 1.10 sort after 1_9, and 1.0 equal to 1.
+// versionKey returns a sort key in which 1.10 comes after 1_9, and 1.0 equals 1.
 func versionKey(version string) string {
 	parts := strings.FieldsFunc(version, func(r rune) bool { return r == '.' || r == '_' })
 	for len(parts) > 1 && strings.Trim(parts[len(parts)-1], "0") == "" {
 		parts = parts[:len(parts)-1]
 	}
-	return numbersByValue(strings.Join(parts, "."))
+	return naturalSortKey(strings.Join(parts, "."))
 }
 
-// numbersByValue puts its length before each number, so that numbers of any size sort by value.
-func numbersByValue(s string) string {
+// naturalSortKey prefixes each number in s with its length, so that numbers of any size sort by value.
+func naturalSortKey(s string) string {
 	var b strings.Builder
 	for {
 		start := strings.IndexAny(s, digits)

@@ -8,72 +8,71 @@ import (
 	"strings"
 )
 
-// runMark stands between a name and the number of the run, in the record of a file that runs again: R__views.sql#2.
-const runMark = "#"
+// runNumberSeparator separates name and run number in the history entry of a repeated file, as in R__views.sql#2.
+const runNumberSeparator = "#"
 
-// record is what a database has had.
-type record struct {
-	digest   map[string]string // of the latest run, by identity
-	runs     map[string]int    // by identity
-	once     []Done            // the migrations and baselines
-	last     string            // the highest sortKey of these
+// appliedHistory summarizes the SQL files that have been executed on a database.
+type appliedHistory struct {
+	digest   map[string]string // digest of each file's latest run, by migrationID
+	runs     map[string]int    // number of runs, by migrationID
+	once     []Done            // the applied versioned migrations and baselines
+	last     string            // the highest sortKey among the applied migrations and baselines
 	baseline string            // the highest version of a baseline
 }
 
-func newRecord(done []Done) record {
-	r, all := record{digest: map[string]string{}, runs: map[string]int{}}, siblings{}
+func newAppliedHistory(done []Done) appliedHistory {
+	r, all := appliedHistory{digest: map[string]string{}, runs: map[string]int{}}, fileNameSet{}
 	for _, d := range done {
 		all.add(d.Name)
 	}
 	for _, d := range done {
 		name, run := d.Name, 1
-		if i := strings.LastIndex(name, runMark); i >= 0 {
+		if i := strings.LastIndex(name, runNumberSeparator); i >= 0 {
 			if n, err := strconv.Atoi(name[i+1:]); err == nil {
 				name, run = name[:i], n
 			}
 		}
-		if id := identity(name); run > r.runs[id] {
+		if id := migrationID(name); run > r.runs[id] {
 			r.digest[id], r.runs[id] = d.Digest, run
 		}
-		k := all.kind(name)
-		if k == versioned || k == baseline {
+		k := all.classify(name)
+		if k == kindVersioned || k == kindBaseline {
 			r.once, r.last = append(r.once, d), max(r.last, sortKey(name))
 		}
-		if k == baseline {
-			r.baseline = max(r.baseline, versionOf(name))
+		if k == kindBaseline {
+			r.baseline = max(r.baseline, flywayVersion(name))
 		}
 	}
 	return r
 }
 
-func versionOf(name string) string {
-	_, version := flyway(name)
+func flywayVersion(name string) string {
+	_, version := parseFlywayName(name)
 	return version
 }
 
-func (r record) has(file File) bool { return r.runs[identity(file.Name)] > 0 }
+func (r appliedHistory) wasApplied(file File) bool { return r.runs[migrationID(file.Name)] > 0 }
 
-// Pending returns what must run on a database with this record, in order. It returns an error if the package cannot work
-// with the database.
+// Pending returns, in order, the files to execute on a database with the history done. It fails if the package conflicts with that history.
 func (f *Folder) Pending(done []Done) ([]File, error) {
 	for _, d := range done {
 		if !d.Finished {
 			return nil, fmt.Errorf("migration %s did not finish, and ran without a transaction: %s; isonomia restore SERVICE restores the snapshot that was taken before the migration; after a failed first deployment, isonomia gc deletes the database", d.Name, cmp.Or(d.Error, "it was interrupted"))
 		}
 	}
-	r := newRecord(done)
+	r := newAppliedHistory(done)
 	changed, unknown := f.conflicts(r)
 	if len(unknown) > 0 {
 		return nil, fmt.Errorf("migration %s has been applied to the database, but this version does not contain it; deploy a version that contains the migration, or restore a snapshot from before the migration", unknown[0].Name)
 	}
 	if len(changed) > 0 {
-		return nil, cmp.Or(unreadable(changed), fmt.Errorf("migration %s has already run, and was changed since; restore the original file (including its line ends, if they were mixed), and write the change into a new file", changed[0].Name))
+		return nil, cmp.Or(firstFileError(changed), fmt.Errorf("migration %s has already run, and was changed since; restore the original file (including its line ends, if they were mixed), and write the change into a new file", changed[0].Name))
 	}
-	run, _ := f.choose(r)
-	return run, unreadable(run)
+	run, _ := f.selectFilesToRun(r)
+	return run, firstFileError(run)
 }
 
-func unreadable(files []File) error {
+func firstFileError(files []File) error {
 	for _, file := range files {
 		if file.err != nil {
 			return fmt.Errorf("%s: %w", file.Path, file.err)
@@ -82,40 +81,40 @@ func unreadable(files []File) error {
 	return nil
 }
 
-// ranAsItIs reports whether the latest run of a file had its present text.
-func (f *Folder) ranAsItIs(r record, file File) bool {
-	recorded, ran := r.digest[identity(file.Name)]
+// isUnchangedSinceLastRun reports whether a file has been executed, and had its current text the last time.
+func (f *Folder) isUnchangedSinceLastRun(r appliedHistory, file File) bool {
+	recorded, ran := r.digest[migrationID(file.Name)]
 	if !ran || recorded == file.Digest || f.pkg.Files == nil {
 		return ran && recorded == file.Digest
 	}
 	raw, err := readFile(f.pkg.Files, file.Path)
-	return err == nil && slices.Contains(digests(raw), recorded)
+	return err == nil && slices.Contains(possibleDigests(raw), recorded)
 }
 
-// conflicts returns the applied migrations that have changed, and the incompatible ones that the package lacks.
-func (f *Folder) conflicts(r record) (changed []File, unknown []Done) {
-	files, reached := map[string]File{}, map[string]bool{} // versions that the database has or gets
+// conflicts returns the applied migrations that have changed since, and the applied incompatible migrations that the package lacks.
+func (f *Folder) conflicts(r appliedHistory) (changed []File, unknown []Done) {
+	files, reached := map[string]File{}, map[string]bool{} // versions that are applied, or will be
 	for _, d := range r.once {
-		reached[versionOf(d.Name)] = true
+		reached[flywayVersion(d.Name)] = true
 	}
 	var newest, squashed string
 	for _, file := range f.files {
-		files[identity(file.Name)], newest = file, max(newest, versionOf(file.Name))
-		if file.kind == versioned {
-			reached[versionOf(file.Name)] = true
+		files[migrationID(file.Name)], newest = file, max(newest, flywayVersion(file.Name))
+		if file.kind == kindVersioned {
+			reached[flywayVersion(file.Name)] = true
 		}
 	}
 	for _, file := range f.files {
-		if file.kind == baseline && reached[versionOf(file.Name)] {
-			squashed = versionOf(file.Name)
+		if file.kind == kindBaseline && reached[flywayVersion(file.Name)] {
+			squashed = flywayVersion(file.Name)
 		}
 	}
 	for _, d := range r.once {
-		file, there := files[identity(d.Name)]
-		prefix, version := flyway(d.Name)
+		file, there := files[migrationID(d.Name)]
+		prefix, version := parseFlywayName(d.Name)
 		replaced := version != "" && version <= squashed || prefix == 'b' && version <= newest
 		switch {
-		case there && file.kind != baseline && !f.ranAsItIs(r, file):
+		case there && file.kind != kindBaseline && !f.isUnchangedSinceLastRun(r, file):
 			changed = append(changed, file)
 		case !there && !d.Compatible && !replaced:
 			unknown = append(unknown, d)
@@ -124,28 +123,28 @@ func (f *Folder) conflicts(r record) (changed []File, unknown []Done) {
 	return changed, unknown
 }
 
-// choose divides the files that a database has not had into those that run and those that do not.
-func (f *Folder) choose(r record) (run []File, left []Omission) {
+// selectFilesToRun splits the files not yet applied to a database into those to execute and those to skip.
+func (f *Folder) selectFilesToRun(r appliedHistory) (run []File, left []Omission) {
 	if f.layout == PlainLayout {
-		return slices.DeleteFunc(slices.Clone(f.files), r.has), nil
+		return slices.DeleteFunc(slices.Clone(f.files), r.wasApplied), nil
 	}
 	start, covered := "", r.baseline
 	for _, file := range f.files {
-		if file.kind == baseline && len(r.once) == 0 {
-			start, covered = file.Name, versionOf(file.Name)
+		if file.kind == kindBaseline && len(r.once) == 0 {
+			start, covered = file.Name, flywayVersion(file.Name)
 		}
 	}
 	for _, file := range f.files {
 		var why Reason
-		switch version := versionOf(file.Name); {
-		case file.kind == repeatable && !f.ranAsItIs(r, file), file.Name == start:
-		case file.kind == callback || r.has(file):
+		switch version := flywayVersion(file.Name); {
+		case file.kind == kindRepeatable && !f.isUnchangedSinceLastRun(r, file), file.Name == start:
+		case file.kind == kindCallback || r.wasApplied(file):
 			continue
-		case file.kind == baseline:
-			why = notBaseline
+		case file.kind == kindBaseline:
+			why = reasonUnusedBaseline
 		case version != "" && version <= covered:
-			why = inBaseline
-		case slices.Contains(f.skipped, identity(file.Name)), !isPlain(file.Path) && file.key < r.last:
+			why = reasonReplacedByBaseline
+		case slices.Contains(f.skipped, migrationID(file.Name)), !isInPlainLayout(file.Path) && file.key < r.last:
 			why = TooEarly
 		}
 		if why == "" {
@@ -154,23 +153,23 @@ func (f *Folder) choose(r record) (run []File, left []Omission) {
 			left = append(left, Omission{file.Path, why})
 		}
 	}
-	return r.numbered(f.withCallbacks(r, run)), left
+	return r.withRunNumbers(f.withCallbacks(r, run)), left
 }
 
-// withCallbacks surrounds migrations with the callbacks. Without a migration, they run only if one of them has changed.
-func (f *Folder) withCallbacks(r record, run []File) []File {
+// withCallbacks inserts the Flyway callbacks around the migrations. If no migration runs, callbacks run only if one of them has changed.
+func (f *Folder) withCallbacks(r appliedHistory, run []File) []File {
 	at := map[string][]File{}
 	for _, file := range f.files {
-		if file.kind == callback {
+		if file.kind == kindCallback {
 			file.Compatible = true
-			at[event(file.Name)] = append(at[event(file.Name)], file)
+			at[callbackEvent(file.Name)] = append(at[callbackEvent(file.Name)], file)
 		}
 	}
 	all := at[beforeMigrate]
 	for _, file := range run {
 		all = append(append(append(all, at[beforeEachMigrate]...), file), at[afterEachMigrate]...)
-		if len(all) > maxRuns {
-			file.err = fmt.Errorf("too many SQL files would run: the migrations and their Flyway callbacks add up to more than %d files", maxRuns)
+		if len(all) > maxFilesPerDeployment {
+			file.err = fmt.Errorf("too many SQL files would run: the migrations and their Flyway callbacks add up to more than %d files", maxFilesPerDeployment)
 			return []File{file}
 		}
 	}
@@ -178,21 +177,21 @@ func (f *Folder) withCallbacks(r record, run []File) []File {
 		return slices.Concat(all, at[afterMigrateApplied], at[afterMigrate])
 	}
 	all = append(all, at[afterMigrate]...)
-	if slices.ContainsFunc(all, func(file File) bool { return !f.ranAsItIs(r, file) }) {
+	if slices.ContainsFunc(all, func(file File) bool { return !f.isUnchangedSinceLastRun(r, file) }) {
 		return all
 	}
 	return nil
 }
 
-const maxRuns = 10 * MaxFiles
+const maxFilesPerDeployment = 10 * MaxFiles
 
-// numbered gives each run of a file a name of its own, so that the record only grows.
-func (r record) numbered(run []File) []File {
+// withRunNumbers appends a run number to the name of each repeated file, so that the database's history is append-only.
+func (r appliedHistory) withRunNumbers(run []File) []File {
 	more := map[string]int{}
 	for i, file := range run {
-		id := identity(file.Name)
+		id := migrationID(file.Name)
 		if more[id]++; r.runs[id]+more[id] > 1 {
-			run[i].Name += runMark + strconv.Itoa(r.runs[id]+more[id])
+			run[i].Name += runNumberSeparator + strconv.Itoa(r.runs[id]+more[id])
 		}
 	}
 	return run

@@ -5,18 +5,18 @@ import (
 	"strings"
 )
 
-// script is the SQL that a file gives to the server. Lines keep their numbers, for the server's errors.
-type script struct {
+// sqlScript is the SQL of a file as it is sent to the server. Line numbers are preserved, so that the server's errors match the file.
+type sqlScript struct {
 	text      string
-	alone     bool // as in Migration
-	hasDown   bool // a part was taken out
-	variables bool // goose would replace them
+	alone     bool // must run outside a transaction; see Migration.Alone
+	hasDown   bool // a down section was removed
+	variables bool // the file uses variables that goose would substitute
 }
 
-// annotation returns the words, in lower case, of a comment for goose, dbmate, sql-migrate or sqlx; nil for other lines.
-func annotation(line string) []string {
+// parseToolAnnotation returns the lower-case words of a directive comment for goose, dbmate, sql-migrate or sqlx, or nil for other lines.
+func parseToolAnnotation(line string) []string {
 	comment, ok := strings.CutPrefix(strings.TrimSpace(line), "--")
-	if !ok || len(comment) > maxHead {
+	if !ok || len(comment) > maxStatementHeadBytes {
 		return nil
 	}
 	comment = strings.ToLower(strings.TrimSpace(comment))
@@ -33,34 +33,34 @@ func annotation(line string) []string {
 	return nil
 }
 
-// isAnnotated ignores quoted text: the rows of a dump may hold migrations.
-func (d Dialect) isAnnotated(text string) bool {
+// hasToolAnnotation reports whether text has a migration tool's directive. It ignores quoted text, because the rows of a dump may contain migrations.
+func (d Dialect) hasToolAnnotation(text string) bool {
 	possible := false
-	for line := range strings.Lines(text) { // much faster than tokens
-		possible = possible || len(annotation(line)) > 0
+	for line := range strings.Lines(text) { // a quick check first, because tokenizing is much slower
+		possible = possible || len(parseToolAnnotation(line)) > 0
 	}
 	if !possible {
 		return false
 	}
 	for t := range d.tokens(text) {
-		if t.comment && len(annotation(t.text)) > 0 {
+		if t.comment && len(parseToolAnnotation(t.text)) > 0 {
 			return true
 		}
 	}
 	return false
 }
 
-// upParts takes the down parts out of a text. Like the tools it goes by lines, so an open quote hides no annotation.
-func (d Dialect) upParts(text string) (s script) {
-	if !d.isAnnotated(text) {
-		return script{text: text}
+// removeDownSections blanks out the down sections of a migration. Like migration tools, it reads lines, so an open quote hides no directive.
+func (d Dialect) removeDownSections(text string) (s sqlScript) {
+	if !d.hasToolAnnotation(text) {
+		return sqlScript{text: text}
 	}
-	makeRoom(len(text))
+	freeMemoryBeforeCopy(len(text))
 	var b strings.Builder
 	b.Grow(len(text))
 	up, from := true, 0
 	for line := range strings.Lines(text) {
-		words := annotation(line)
+		words := parseToolAnnotation(line)
 		if len(words) == 0 {
 			if !up {
 				line = "\n"
@@ -96,34 +96,36 @@ func (d Dialect) lacksSemicolon(text string) (lacks bool) {
 	return lacks
 }
 
-// fitTransaction decides whether a migration runs in the transaction that records it. If the whole file is one plain
-// transaction, that one takes its place, so that a failure leaves nothing behind.
-func (d Dialect) fitTransaction(s script) script {
-	var first, last statement
+// adaptToTransaction decides whether a migration runs inside the transaction that records it. If the whole file is one plain transaction, the
+// recording transaction replaces it, so that a failure leaves nothing behind.
+func (d Dialect) adaptToTransaction(s sqlScript) sqlScript {
+	var first, last sqlStatement
 	controls, open, inherits := 0, false, false
 	for st := range d.statements(s.text) {
 		if last = st; first.head == "" {
 			first = st
 		}
 		switch {
-		case st.begins("BEGIN", "START TRANSACTION"):
+		case st.startsWithAny("BEGIN", "START TRANSACTION"):
 			controls, open = controls+1, true
-		case st.begins("COMMIT", "END", "ROLLBACK", "ABORT") && !st.has("TO"):
-			inherits = inherits || controls == 0 // it ends the transaction that it expects around it
+		case st.startsWithAny("COMMIT", "END", "ROLLBACK", "ABORT") && !st.containsAny("TO"):
+			inherits = inherits || controls == 0 // a COMMIT without a BEGIN: the file expects to run inside a transaction
 			controls, open = controls+1, false
-		case !inherits && d.refusesTransaction(st):
+		case !inherits && d.cannotRunInTransaction(st):
 			s.alone = true
 		}
 	}
-	makeRoom(len(s.text))
-	plain := first.begins("BEGIN", "START") && !first.has("ISOLATION", "READ")
-	lines := func(st statement) string { return strings.Repeat("\n", strings.Count(s.text[st.start:st.end], "\n")) }
+	freeMemoryBeforeCopy(len(s.text))
+	plain := first.startsWithAny("BEGIN", "START") && !first.containsAny("ISOLATION", "READ")
+	lines := func(st sqlStatement) string {
+		return strings.Repeat("\n", strings.Count(s.text[st.start:st.end], "\n"))
+	}
 	switch {
 	case s.alone || controls == 0 || inherits:
-	case controls == 1 && plain: // a syntax error may hide its COMMIT: the server should report that one
+	case controls == 1 && plain: // a syntax error may hide the COMMIT, so let the server report that error
 		s.text = s.text[:first.start] + lines(first) + s.text[first.end:]
 	case open:
-	case controls == 2 && plain && last.begins("COMMIT", "END"):
+	case controls == 2 && plain && last.startsWithAny("COMMIT", "END"):
 		s.text = s.text[:first.start] + lines(first) + s.text[first.end:last.start] + lines(last) + s.text[last.end:]
 	default:
 		s.alone = true
@@ -131,31 +133,31 @@ func (d Dialect) fitTransaction(s script) script {
 	return s
 }
 
-// refusesTransaction finds the statements for which golang-migrate, Flyway and Prisma need no mark.
-func (d Dialect) refusesTransaction(s statement) bool {
+// cannotRunInTransaction reports whether a statement fails inside a transaction. golang-migrate, Flyway and Prisma files do not mark these.
+func (d Dialect) cannotRunInTransaction(s sqlStatement) bool {
 	if d == SQLite {
-		return s.begins("VACUUM") || s.begins("PRAGMA") && s.has("JOURNAL_MODE =", "SYNCHRONOUS =")
+		return s.startsWithAny("VACUUM") || s.startsWithAny("PRAGMA") && s.containsAny("JOURNAL_MODE =", "SYNCHRONOUS =")
 	}
-	return s.begins("VACUUM", "CREATE INDEX CONCURRENTLY", "CREATE UNIQUE INDEX CONCURRENTLY", "DROP INDEX CONCURRENTLY", "REINDEX SCHEMA", "REINDEX DATABASE") ||
-		s.begins("REINDEX", "ALTER TABLE") && s.has("CONCURRENTLY")
+	return s.startsWithAny("VACUUM", "CREATE INDEX CONCURRENTLY", "CREATE UNIQUE INDEX CONCURRENTLY", "DROP INDEX CONCURRENTLY", "REINDEX SCHEMA", "REINDEX DATABASE") ||
+		s.startsWithAny("REINDEX", "ALTER TABLE") && s.containsAny("CONCURRENTLY")
 }
 
-// wholeText is a delimiter for the client of MySQL, which takes 15 characters.
-const wholeText = "@@isonomia@@"
+// mysqlScriptDelimiter is a statement delimiter for the MySQL client, which accepts at most 15 characters.
+const mysqlScriptDelimiter = "@@isonomia@@"
 
-// delimit lets the server split a text with stored programs, as it does for the tools. The client would cut their bodies at
-// each semicolon. This moves the text down by a line.
-func delimit(text string) string {
+// withMySQLDelimiter makes the MySQL client send a script with stored programs to the server whole, as migration tools do. The client would otherwise
+// split their bodies at each semicolon. This shifts the line numbers by one.
+func withMySQLDelimiter(text string) string {
 	compound, end := false, 0
 	for s := range MySQL.statements(text) {
-		if s.begins("DELIMITER") {
+		if s.startsWithAny("DELIMITER") {
 			return text
 		}
-		compound, end = compound || s.begins("END"), s.end
+		compound, end = compound || s.startsWithAny("END"), s.end
 	}
 	if !compound {
 		return text
 	}
-	makeRoom(len(text))
-	return "DELIMITER " + wholeText + "\n" + text[:end] + "\n" + wholeText + "\nDELIMITER ;\n" + text[end:]
+	freeMemoryBeforeCopy(len(text))
+	return "DELIMITER " + mysqlScriptDelimiter + "\n" + text[:end] + "\n" + mysqlScriptDelimiter + "\nDELIMITER ;\n" + text[end:]
 }

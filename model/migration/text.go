@@ -20,7 +20,7 @@ const byteOrderMark = "\xef\xbb\xbf"
 
 var errTooLarge = fmt.Errorf("the package contains more than %d MiB of SQL: load large data with isonomia exec", MaxBytes>>20)
 
-// readFile returns the content of a file, unpacked if its name says so.
+// readFile returns the content of a file, decompressed if its name ends in .gz.
 func readFile(fsys fs.FS, name string) (string, error) {
 	info, err := fs.Stat(fsys, name)
 	switch {
@@ -32,24 +32,24 @@ func readFile(fsys fs.FS, name string) (string, error) {
 		return "", errTooLarge
 	}
 	size := info.Size()
-	if _, packed := cutSuffixFold(name, gzipSuffix); packed { // measured first, so that a bomb takes no memory
+	if _, packed := cutSuffixFold(name, gzipSuffix); packed { // measure the size first, so that a decompression bomb uses no memory
 		if size, err = copyFile(io.Discard, fsys, name); err != nil {
 			return "", fmt.Errorf("unpack: %w", err)
 		}
 	}
-	makeRoom(int(size))
+	freeMemoryBeforeCopy(int(size))
 	var b strings.Builder
 	b.Grow(int(size))
 	_, err = copyFile(&b, fsys, name)
 	return b.String(), err
 }
 
-// largeText is the size from which a dead copy of a text matters.
-const largeText = 8 << 20
+// largeTextBytes is the size from which an unused copy of a text wastes significant memory.
+const largeTextBytes = 8 << 20
 
-// makeRoom precedes a copy of a text. The collector lets the heap double, so it would keep the previous copies.
-func makeRoom(size int) {
-	if size >= largeText {
+// freeMemoryBeforeCopy forces a garbage collection before a large text is copied, or the heap would double with earlier, unused copies.
+func freeMemoryBeforeCopy(size int) {
+	if size >= largeTextBytes {
 		debug.FreeOSMemory()
 	}
 }
@@ -65,14 +65,14 @@ func copyFile(w io.Writer, fsys fs.FS, name string) (n int64, err error) {
 	return n, err
 }
 
-// withFile calls use with the unpacked content of a file.
+// withFile calls use with a reader for the decompressed content of a file.
 func withFile(fsys fs.FS, name string, use func(io.Reader) error) error {
 	f, err := fsys.Open(name)
 	if err != nil {
 		return err
 	}
 	defer f.Close()
-	var r io.Reader = bufio.NewReader(f) // a client program must not inherit the descriptor
+	var r io.Reader = bufio.NewReader(f) // hide the *os.File, so that a child process does not inherit its descriptor
 	if _, packed := cutSuffixFold(name, gzipSuffix); packed {
 		if r, err = gzip.NewReader(r); err != nil {
 			return err
@@ -81,8 +81,8 @@ func withFile(fsys fs.FS, name string, use func(io.Reader) error) error {
 	return use(r)
 }
 
-// decode undoes what an editor or a checkout does to a text. Mixed line ends stay, because some of them may be data.
-func decode(text string) string {
+// normalizeText converts UTF-16 to UTF-8, removes a byte order mark, and converts line ends to LF. Mixed line ends stay, because some may be data.
+func normalizeText(text string) string {
 	switch {
 	case len(text)%2 != 0:
 	case strings.HasPrefix(text, "\xff\xfe"):
@@ -95,12 +95,12 @@ func decode(text string) string {
 	case 0:
 		return strings.ReplaceAll(text, "\r", "\n")
 	case strings.Count(text, "\r\n"):
-		return withLF(text)
+		return crlfToLF(text)
 	}
 	return text
 }
 
-func withLF(text string) string { return strings.ReplaceAll(text, "\r\n", "\n") }
+func crlfToLF(text string) string { return strings.ReplaceAll(text, "\r\n", "\n") }
 
 func fromUTF16(text string, order binary.ByteOrder) string {
 	var b strings.Builder
@@ -121,7 +121,7 @@ func fromUTF16(text string, order binary.ByteOrder) string {
 }
 
 func digest(parts ...string) string {
-	h, piece := sha256.New(), make([]byte, 4096) // a large text is not copied whole
+	h, piece := sha256.New(), make([]byte, 4096) // hash in pieces, to avoid copying a large text
 	for _, text := range parts {
 		for text != "" {
 			n := copy(piece, text)
@@ -129,15 +129,15 @@ func digest(parts ...string) string {
 			text = text[n:]
 		}
 	}
-	return shortSum(h)
+	return shortHexDigest(h)
 }
 
-func shortSum(h hash.Hash) string { return hex.EncodeToString(h.Sum(nil)[:8]) }
+func shortHexDigest(h hash.Hash) string { return hex.EncodeToString(h.Sum(nil)[:8]) }
 
-// digests returns what a database may have recorded for a text: release 85000fe took the bytes as they were checked out.
-func digests(raw string) []string {
-	asItIs, lf := digest(raw), withLF(decode(raw))
-	makeRoom(len(lf))
+// possibleDigests returns the digests that a database may have recorded for a file. Release 85000fe hashed the raw bytes, with any line ends and BOM.
+func possibleDigests(raw string) []string {
+	asItIs, lf := digest(raw), crlfToLF(normalizeText(raw))
+	freeMemoryBeforeCopy(len(lf))
 	crlf := strings.ReplaceAll(lf, "\n", "\r\n")
 	return []string{asItIs, digest(lf), digest(crlf), digest(byteOrderMark, lf), digest(byteOrderMark, crlf)}
 }

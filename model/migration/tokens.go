@@ -5,34 +5,34 @@ import (
 	"strings"
 )
 
-// Dialect is the SQL of one kind of server. Its value is the type of the service.
+// Dialect is the SQL dialect of a database server. Its value is the service's type.
 type Dialect string
 
-// Dialects.
+// Values of Dialect.
 const (
 	SQLite     Dialect = "sqlite-database"
 	PostgreSQL Dialect = "postgresql-database"
 	MySQL      Dialect = "mysql-database"
 )
 
-// token is a word, a quoted text, a comment, or one other character.
-type token struct {
+// sqlToken is a word, a quoted text, a comment, or any other single character.
+type sqlToken struct {
 	text    string
 	start   int
 	comment bool
 }
 
-// tokens splits SQL just far enough to tell comments and the ends of statements from quoted text.
-func (d Dialect) tokens(text string) iter.Seq[token] {
-	return func(yield func(token) bool) {
-		var first, last string // of the statement
+// tokens splits SQL just precisely enough to distinguish comments and statement ends from quoted text.
+func (d Dialect) tokens(text string) iter.Seq[sqlToken] {
+	return func(yield func(sqlToken) bool) {
+		var first, last string // the first and the latest token of the current statement
 		for i := 0; i < len(text); {
 			if text[i] <= ' ' {
 				i++
 				continue
 			}
 			n := d.commentLength(text[i:])
-			t := token{start: i, comment: n > 0}
+			t := sqlToken{start: i, comment: n > 0}
 			if !t.comment {
 				n = d.tokenLength(text[i:])
 			}
@@ -44,35 +44,35 @@ func (d Dialect) tokens(text string) iter.Seq[token] {
 			case t.comment:
 			case t.text == ";":
 				if strings.EqualFold(first, "copy") && strings.EqualFold(last, "stdin") {
-					i += through(text[i:], 0, "\n\\.") // rows, not SQL
+					i += lengthThrough(text[i:], 0, "\n\\.") // skip the data rows of COPY FROM stdin, which are not SQL
 				}
 				first, last = "", ""
 			case first == "":
 				first = t.text
-			case !strings.EqualFold(last, "stdin"): // options may follow it
+			case !strings.EqualFold(last, "stdin"): // keep "stdin" as the last token, because options may follow it
 				last = t.text
 			}
 		}
 	}
 }
 
-// through returns the length of s through the first end after from, or all of it.
-func through(s string, from int, end string) int {
+// lengthThrough returns the length of s up to and including the first occurrence of end after from, or len(s) if there is none.
+func lengthThrough(s string, from int, end string) int {
 	if i := strings.Index(s[from:], end); i >= 0 {
 		return from + i + len(end)
 	}
 	return len(s)
 }
 
-// commentLength counts psql's own commands as comments.
+// commentLength returns the length of the comment at the start of s, or 0. psql's backslash commands count as comments.
 func (d Dialect) commentLength(s string) int {
 	switch {
 	case strings.HasPrefix(s, "--"), d == MySQL && s[0] == '#', d == PostgreSQL && s[0] == '\\':
-		return through(s, 0, "\n")
+		return lengthThrough(s, 0, "\n")
 	case !strings.HasPrefix(s, "/*"):
 		return 0
 	case d != PostgreSQL:
-		return through(s, 2, "*/")
+		return lengthThrough(s, 2, "*/")
 	}
 	for i, depth := 0, 0; i+1 < len(s); i++ {
 		switch s[i : i+2] {
@@ -94,26 +94,26 @@ func (d Dialect) tokenLength(s string) int {
 	case c == '`' && d != PostgreSQL:
 		return quotedLength(s, false)
 	case c == '[' && d == SQLite:
-		return through(s, 1, "]")
+		return lengthThrough(s, 1, "]")
 	case (c == 'E' || c == 'e') && d == PostgreSQL && strings.HasPrefix(s[1:], "'"):
 		return 1 + quotedLength(s[1:], true)
 	case c == '$' && d == PostgreSQL:
 		n := 1
-		for n < len(s) && s[n] != '$' && inWord(s[n]) {
+		for n < len(s) && s[n] != '$' && isWordByte(s[n]) {
 			n++
 		}
 		if n < len(s) && s[n] == '$' {
-			return through(s, n+1, s[:n+1])
+			return lengthThrough(s, n+1, s[:n+1])
 		}
 	}
 	n := 0
-	for n < len(s) && inWord(s[n]) {
+	for n < len(s) && isWordByte(s[n]) {
 		n++
 	}
 	return max(n, 1)
 }
 
-func inWord(c byte) bool {
+func isWordByte(c byte) bool {
 	return isDigit(c) || 'a' <= c && c <= 'z' || 'A' <= c && c <= 'Z' || c == '_' || c == '$' || c >= 0x80
 }
 
@@ -129,18 +129,18 @@ func quotedLength(s string, backslashes bool) int {
 	return len(s)
 }
 
-// statement is the text up to a semicolon.
-type statement struct {
-	head       string // its first tokens in upper case, each followed by a space
+// sqlStatement is the position and the first words of one SQL statement.
+type sqlStatement struct {
+	head       string // the first tokens in upper case, each followed by a space
 	start, end int
 }
 
 const (
-	maxHead    = 200 // bytes
-	maxKeyword = 20
+	maxStatementHeadBytes = 200
+	maxKeywordLength      = 20
 )
 
-func (s statement) begins(phrases ...string) bool {
+func (s sqlStatement) startsWithAny(phrases ...string) bool {
 	for _, p := range phrases {
 		if strings.HasPrefix(s.head, p+" ") {
 			return true
@@ -149,7 +149,7 @@ func (s statement) begins(phrases ...string) bool {
 	return false
 }
 
-func (s statement) has(phrases ...string) bool {
+func (s sqlStatement) containsAny(phrases ...string) bool {
 	for _, p := range phrases {
 		if strings.Contains(s.head, " "+p+" ") {
 			return true
@@ -158,28 +158,28 @@ func (s statement) has(phrases ...string) bool {
 	return false
 }
 
-// statements yields the statements of a text. The body of SQLite's trigger or of PostgreSQL's BEGIN ATOMIC belongs to its statement.
-func (d Dialect) statements(text string) iter.Seq[statement] {
-	return func(yield func(statement) bool) {
-		var s statement
+// statements yields the statements of a text. The body of an SQLite trigger or of PostgreSQL's BEGIN ATOMIC is part of the enclosing statement.
+func (d Dialect) statements(text string) iter.Seq[sqlStatement] {
+	return func(yield func(sqlStatement) bool) {
+		var s sqlStatement
 		var last string
 		inBody := false
 		for t := range d.tokens(text) {
 			if t.comment {
 				continue
 			}
-			if s.end = t.start + len(t.text); s.head == "INSERT " && t.text != ";" { // the bulk of a large file
+			if s.end = t.start + len(t.text); s.head == "INSERT " && t.text != ";" { // skip the rest of an INSERT quickly, because inserts make up most of a large file
 				continue
 			}
 			word := "?"
-			if len(t.text) <= maxKeyword && (len(t.text) == 1 || inWord(t.text[len(t.text)-1])) {
+			if len(t.text) <= maxKeywordLength && (len(t.text) == 1 || isWordByte(t.text[len(t.text)-1])) {
 				word = strings.ToUpper(t.text)
 			}
 			if s.head == "" {
 				s.start = t.start
 			}
 			switch {
-			case d == SQLite && word == "BEGIN" && s.begins("CREATE TRIGGER", "CREATE TEMP TRIGGER", "CREATE TEMPORARY TRIGGER"),
+			case d == SQLite && word == "BEGIN" && s.startsWithAny("CREATE TRIGGER", "CREATE TEMP TRIGGER", "CREATE TEMPORARY TRIGGER"),
 				d == PostgreSQL && last == "BEGIN" && word == "ATOMIC":
 				inBody = true
 			case word == "END" && (last == ";" || last == "ATOMIC"):
@@ -190,8 +190,8 @@ func (d Dialect) statements(text string) iter.Seq[statement] {
 				if s.head != "" && !yield(s) {
 					return
 				}
-				s = statement{}
-			} else if len(s.head) < maxHead {
+				s = sqlStatement{}
+			} else if len(s.head) < maxStatementHeadBytes {
 				s.head += word + " "
 			}
 		}

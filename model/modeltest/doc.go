@@ -1,2 +1,2 @@
-// Package modeltest simulates a cluster for tests of the pure core. It has no machines, only a State to which commands are applied.
+// Package modeltest simulates a cluster for tests of the model packages. It runs no processes: it only applies commands to a State.
 package modeltest

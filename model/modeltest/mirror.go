@@ -2,10 +2,10 @@ package modeltest
 
 import "github.com/isonomia-mesh/isonomia/model/state"
 
-// Mirror is the component of the disk in Mirrored.
+// Mirror is the State.Custody key of the mirrored disk in the model that Mirrored returns.
 const Mirror = "default/" + state.MirrorService + "/" + state.MirrorContainer
 
-// Mirrored returns a model with a program web, which has a state of its own and uses the database db. policy is the state block of db.
+// Mirrored returns a model with a process web, which has its own data and uses the SQLite database db. policy is the body of db's state block.
 func Mirrored(policy string) string {
 	return "service \"db\" {\n type = \"sqlite-database\"\n state {\n" + policy + `
   }
@@ -22,7 +22,7 @@ service "web" {
 `
 }
 
-// NewMirrored returns three nodes that run Mirrored with its replica in sync, and the names of the pair.
+// NewMirrored returns a three-node cluster that runs the Mirrored model with its replica in sync, and the names of the mirror's two nodes.
 func NewMirrored(t Tester, policy string) (c *Cluster, primary, replica string) {
 	c = NewCluster(t, 3)
 	c.Upgrade()

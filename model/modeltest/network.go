@@ -14,7 +14,7 @@ service "server" {
 }
 `
 
-// Redirect has nodes announce that they redirect connections and close ports.
+// Redirect makes the named nodes announce that they can redirect connections to virtual addresses and firewall closed ports.
 func (c *Cluster) Redirect(names ...string) {
 	c.t.Helper()
 	c.Announce(state.AttrNetwork, "yes", names...)

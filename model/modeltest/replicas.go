@@ -7,10 +7,10 @@ import (
 	"github.com/isonomia-mesh/isonomia/model/state"
 )
 
-// Server is the component of the server in CarriedDatabase.
+// Server is the State.Custody key of the PostgreSQL server in the model that CarriedDatabase returns.
 const Server = "default/pg/postgresql"
 
-// CarriedDatabase returns a model with a server pg that has more attributes, its database db, and a client web.
+// CarriedDatabase returns a model with a PostgreSQL server pg, its database db, and a client web. more is extra HCL for the server's block.
 func CarriedDatabase(more string) string {
 	return "service \"pg\" {\n type = \"postgresql\"\n" + more + `
 }
@@ -26,7 +26,7 @@ service "web" {
 `
 }
 
-// Announce sets an attribute of nodes.
+// Announce sets a node attribute on each of the named nodes.
 func (c *Cluster) Announce(attribute, value string, names ...string) {
 	c.t.Helper()
 	for _, name := range names {
@@ -37,7 +37,7 @@ func (c *Cluster) Announce(attribute, value string, names ...string) {
 	}
 }
 
-// Replicas names the primary of Server and its replicas, as "n1: n2 n3".
+// Replicas returns the node names of the test server's primary and replicas, formatted as "n1: n2 n3".
 func (c *Cluster) Replicas() string {
 	all := c.S.Replication.At(Server)
 	names := []string{c.S.NodeName(all.Primary) + ":"}
@@ -47,13 +47,13 @@ func (c *Cluster) Replicas() string {
 	return strings.Join(names, " ")
 }
 
-// Sync lets the replica of Server on a node catch up.
+// Sync marks the test server's replica on the named node as in sync.
 func (c *Cluster) Sync(name string) {
 	c.t.Helper()
 	c.SyncOf(Server, name)
 }
 
-// SyncOf is Sync for any component.
+// SyncOf marks the given component's replica on the named node as in sync.
 func (c *Cluster) SyncOf(component, name string) {
 	c.t.Helper()
 	for _, status := range []state.ReplicaStatus{state.CatchingUp, state.Sync} {
@@ -63,14 +63,14 @@ func (c *Cluster) SyncOf(component, name string) {
 	}
 }
 
-// Promote gives Server to its replica on a node. The primary's node must be fenced.
+// Promote makes the replica on the named node the test server's primary. The old primary's node must be fenced.
 func (c *Cluster) Promote(name string) {
 	c.t.Helper()
 	replica, _ := c.S.Replication.At(Server).Replica("id-" + name)
 	c.Must(state.Promote{Component: Server, Node: replica.Node, Base: replica.Revision, Forced: true})
 }
 
-// FailPrimary reports that the primary of Server cannot commit. ahead names a replica that has more WAL; "" = none.
+// FailPrimary reports that the test server's primary cannot commit. ahead names the node of a replica that has more WAL, or is empty.
 func (c *Cluster) FailPrimary(ahead string) {
 	c.t.Helper()
 	held := c.S.Custody.At(Server)

@@ -2,12 +2,12 @@ package modeltest
 
 import "github.com/isonomia-mesh/isonomia/model/types"
 
-// ServerOn is CarriedDatabase with the server on a node.
+// ServerOn returns the CarriedDatabase model with the server pinned to the given node.
 func ServerOn(node, more string) string {
 	return CarriedDatabase(more) + Pin(`web = ["n3"], pg = ["`+node+`"]`)
 }
 
-// NewReplicated returns three nodes that run ServerOn n1. Its replicas are named, n2 first, and not in sync yet.
+// NewReplicated returns a three-node cluster with the PostgreSQL server on n1. Its replicas are assigned, starting with n2, but are not in sync yet.
 func NewReplicated(t Tester, more string) *Cluster {
 	c := NewCluster(t, 3)
 	c.Upgrade()

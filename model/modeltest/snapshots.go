@@ -6,7 +6,7 @@ import (
 	"github.com/isonomia-mesh/isonomia/model/state"
 )
 
-// AddSnapshot adds a snapshot of a service, taken by its node, and returns it as the catalogue has it.
+// AddSnapshot records a snapshot of a service, taken by the service's node, and returns it as stored in State.
 func (c *Cluster) AddSnapshot(service string, snap state.Snapshot) state.Snapshot {
 	r := c.Instance(service)
 	snap.System, snap.Service, snap.Container, snap.Node = r.System, r.Service, r.Container, r.Node
@@ -15,7 +15,7 @@ func (c *Cluster) AddSnapshot(service string, snap state.Snapshot) state.Snapsho
 	return snap
 }
 
-// Judge records a verification that took a second and ended at Epoch.
+// Judge records a test restore of snap with the given verdict. The verification took one second and ended at Epoch.
 func (c *Cluster) Judge(snap state.Snapshot, verdict state.SnapshotVerdict) {
 	c.Must(state.RecordVerification{Key: snap.Key(), ID: snap.ID,
 		Verification: state.Verification{Verdict: verdict, Node: snap.Node, At: Epoch, Took: time.Second, Reason: "why " + string(verdict)}})

@@ -1,4 +1,4 @@
-// Package ospackage names the Debian packages that nodes lack, and the command that installs them.
+// Package ospackage maps programs that a node lacks to Debian packages, and builds the command that installs them.
 package ospackage
 
 import (
@@ -7,17 +7,17 @@ import (
 	"strings"
 )
 
-// Packages that more than one message names.
+// Debian packages that several error messages refer to.
 const (
 	Runtime    = "runc"
 	PostgreSQL = "postgresql"
 	Venv       = "python3-venv"
 )
 
-// Unknown stands in a command for a package that the reader must find out.
+// Unknown is the placeholder in an install command for a package whose name the user must find out.
 const Unknown = "PACKAGE"
 
-var byProgram = map[string]string{
+var debianPackageByProgram = map[string]string{
 	"bundle": "ruby-bundler", "cargo": "cargo", "cc": "build-essential", "cmake": "cmake", "composer": "composer", "curl": "curl",
 	"g++": "build-essential", "gcc": "build-essential", "git": "git", "go": "golang-go", "gunicorn": "gunicorn", "hugo": "hugo",
 	"java": "default-jre-headless", "javac": "default-jdk-headless", "make": "make", "mvn": "maven", "nginx": "nginx", "node": "nodejs",
@@ -25,9 +25,9 @@ var byProgram = map[string]string{
 	"psql": "postgresql-client", "python": "python-is-python3", "python3": "python3", "ruby": "ruby", "rustc": "rustc", "uvicorn": "uvicorn",
 }
 
-// Of returns the package that has a program, or Unknown.
+// Of returns the Debian package that provides a program, or Unknown.
 func Of(program string) string {
-	if name, ok := byProgram[program]; ok {
+	if name, ok := debianPackageByProgram[program]; ok {
 		return name
 	}
 	return Unknown
@@ -39,7 +39,7 @@ func Command(packages []string, nodes ...string) string {
 	return "isonomia node add --install " + strings.Join(set(packages), ",") + " " + strings.Join(set(nodes), " ")
 }
 
-// Valid reports whether a package manager takes text as a name: not as an option, a file, a pattern, or apt's NAME- for a removal.
+// Valid reports whether a package manager would read text as a package name, and not as an option, a file, a pattern, or apt's NAME- for a removal.
 func Valid(text string) bool {
 	return regexp.MustCompile(`^[a-zA-Z0-9][\w+.-]{0,126}[\w+]$`).MatchString(text) && text != Unknown
 }

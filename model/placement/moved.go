@@ -1,11 +1,11 @@
-// Package placement is the name of model/plan/placement in release 1ccab31.
+// Package placement forwards to model/plan/placement, which release 1ccab31 exported under this import path.
 //
 // Deprecated: Use model/plan/placement.
 package placement
 
 import "github.com/isonomia-mesh/isonomia/model/plan/placement"
 
-// Types of release 1ccab31 that have moved.
+// Aliases for the types that have moved to model/plan/placement.
 type (
 	Apart     = placement.Apart
 	Domain    = placement.Domain
@@ -17,7 +17,7 @@ type (
 	Strategy  = placement.Strategy
 )
 
-// Constants of release 1ccab31 that have moved.
+// Aliases for the constants that have moved to model/plan/placement.
 const (
 	Colouring     = placement.Colouring
 	DefaultTries  = placement.DefaultTries
@@ -34,7 +34,7 @@ const (
 	Spread        = placement.Spread
 )
 
-// Functions and variables of release 1ccab31 that have moved.
+// Aliases for the functions and variables that have moved to model/plan/placement.
 var (
 	New        = placement.New
 	Objectives = placement.Objectives

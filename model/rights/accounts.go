@@ -12,20 +12,20 @@ type Account struct {
 	UID, GID          int
 }
 
-// Distributions give people the user ids from firstPersonID upwards, except for the id of nobody.
+// Linux distributions give human users the ids from firstHumanUID upwards, except for the id of the user nobody.
 const (
-	firstPersonID = 1000
-	nobodyID      = 65534
+	firstHumanUID = 1000
+	nobodyUID     = 65534
 )
 
-// IsLogin reports whether somebody can log in to the account, or whether it is a person's. Whoever can write the files of such
-// an account gets its rights, which often include sudo. An account in root's group counts too, because it may use the agent's socket.
+// IsLogin reports whether the account has a login shell or belongs to a human user. Anyone who can write such an account's files gains its rights,
+// which often include sudo. An account in root's group counts too, because it may use the agent's socket.
 func (a Account) IsLogin() bool {
 	hasShell := !slices.Contains([]string{"nologin", "false", "true", "sync", "shutdown", "halt"}, path.Base(a.Shell))
-	return hasShell || a.GID == 0 || a.UID >= firstPersonID && a.UID != nobodyID
+	return hasShell || a.GID == 0 || a.UID >= firstHumanUID && a.UID != nobodyUID
 }
 
-// IsExposedBy reports whether a path contains the account's home directory, or is part of a hidden entry in it, such as .ssh or .profile.
+// IsExposedBy reports whether mounting the path would expose a login account: it contains the home directory, or is in a dotfile such as .ssh.
 func (a Account) IsExposedBy(name string) bool {
 	home := path.Clean(a.Home)
 	if !a.IsLogin() || !path.IsAbs(home) || home == "/" {

@@ -10,16 +10,16 @@ import (
 	"github.com/isonomia-mesh/isonomia/model/state"
 )
 
-// TunDevice needs no permission, because its interfaces are created in the container's own network namespace.
+// TunDevice may be used by any container without permission, because its interfaces are created in the container's own network namespace.
 const TunDevice = "/dev/net/tun"
 
-// Device is a device file of the node, or a directory of device files, that a container gets.
+// Device is a device file of the node, or a directory of device files, that is passed into a container.
 type Device struct {
 	From, At string
 	Access   string // "r", "w" or "rw"
 }
 
-// String returns the form that state.Container.Devices has.
+// String formats the device as FROM:AT:ACCESS, as stored in state.Container.Devices.
 func (d Device) String() string { return d.From + ":" + d.At + ":" + d.Access }
 
 // ParseDevice reads FROM[:AT][:ACCESS], as docker run --device does. The access m is ignored, because no container may make device files.
@@ -55,15 +55,15 @@ func Devices(c state.Container) (all []Device) {
 	return all
 }
 
-var diskOrMemoryName = regexp.MustCompile(`^/dev/((s|h|v|xv)d[a-z]+\d*|(nvme|ng|mmcblk|loop|md|sr|sg|zram|ram|pmem|dax|drbd|nbd|rbd|zd|ubi)\d.*|(mtd|dm-|nvme-).*|` +
+var diskOrMemoryPathPattern = regexp.MustCompile(`^/dev/((s|h|v|xv)d[a-z]+\d*|(nvme|ng|mmcblk|loop|md|sr|sg|zram|ram|pmem|dax|drbd|nbd|rbd|zd|ubi)\d.*|(mtd|dm-|nvme-).*|` +
 	`(disk|mapper|block|bsg|md|raw|zvol|cpu)(/.*)?|k?mem|port|nvram|snapshot|zfs|cdrom|dvd|root|(loop|btrfs)-control)$`)
 
-// IsDiskOrMemory reports whether a path is a usual name of a disk, of the machine's memory, or of a device that controls those.
-// A node also looks at the device itself, and refuses such a device under any other name.
-func IsDiskOrMemory(name string) bool { return diskOrMemoryName.MatchString(name) }
+// IsDiskOrMemory reports whether a path is a well-known name of a disk, of the machine's memory, or of a device that controls them. The node also
+// inspects the device itself, and refuses such a device under any other name.
+func IsDiskOrMemory(name string) bool { return diskOrMemoryPathPattern.MatchString(name) }
 
-// ofContainer adds what only a container can ask for.
-func (a Asked) ofContainer(c state.Container) Asked {
+// withContainerRights adds the permissions that only a container can request: devices, the host network and privileged mode.
+func (a Asked) withContainerRights(c state.Container) Asked {
 	for _, d := range Devices(c) {
 		if d.From != TunDevice && !slices.Contains(a.Devices, d.From) {
 			a.Devices = append(a.Devices, d.From)
@@ -73,16 +73,16 @@ func (a Asked) ofContainer(c state.Container) Asked {
 	return a
 }
 
-// Items of state.AttrAllows. Earlier releases ignore them.
+// Items in the node attribute state.AttrAllows that grant container permissions. Earlier releases ignore them.
 const (
-	devicePrefix    = "device:"
-	hostNetworkItem = "host-network"
-	privilegedItem  = "privileged"
+	deviceItemPrefix = "device:"
+	hostNetworkItem  = "host-network"
+	privilegedItem   = "privileged"
 )
 
-func (l Allowed) containerItems() (items []string) {
+func (l Allowed) containerAttributeItems() (items []string) {
 	for _, name := range l.Devices {
-		items = append(items, devicePrefix+name)
+		items = append(items, deviceItemPrefix+name)
 	}
 	if l.HostNetwork {
 		items = append(items, hostNetworkItem)
@@ -102,7 +102,7 @@ func (l Allowed) checkDevices() error {
 	return nil
 }
 
-// containerRefusal is the part of Refusal that Root does not lift.
+// containerRefusal returns why the node refuses the requested container permissions, or "". Allowing root does not grant these permissions.
 func (l Allowed) containerRefusal(a Asked) string {
 	for _, name := range a.Devices {
 		isAllowed := below(name, l.Devices)

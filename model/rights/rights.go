@@ -88,7 +88,7 @@ func Of(s state.Spec) Asked {
 	case types.Package:
 		a.Link = types.PackageTargetDir.In(s.Settings)
 	}
-	return a.ofContainer(s.Launch.Container)
+	return a.withContainerRights(s.Launch.Container)
 }
 
 // Without returns the rights that are asked for in addition to those that a service has.
@@ -135,7 +135,7 @@ type Allowed struct {
 	Capabilities []string // as Capability reads them
 	Paths        []string // absolute directories, with all below them
 	Owners       []string // the same, for mounts only, where containers may also have the machine's user ids
-	Upstreams    []string // servers outside the systems to which the ingress may lead: see parseUpstreams
+	Upstreams    []string // servers outside the systems to which the ingress may lead: see parseUpstreamPattern
 	Devices      []string // device files, and directories with all devices in them
 	HostNetwork  bool
 	Privileged   bool
@@ -162,7 +162,7 @@ func (l Allowed) Check() error {
 		}
 	}
 	for _, text := range l.Upstreams {
-		if _, ok := parseUpstreams(text); !ok {
+		if _, ok := parseUpstreamPattern(text); !ok {
 			return fmt.Errorf("--allow-upstream: %q is not a host name, address or network; examples are nas.lan:5001, 192.168.1.7 and 192.168.1.0/24", text)
 		}
 	}
@@ -178,7 +178,7 @@ func (l Allowed) Announce(attributes map[string]string) {
 	if l.Root {
 		attributes[state.AttrRoot] = "yes"
 	}
-	items := slices.Concat(l.Capabilities, l.Paths, l.containerItems())
+	items := slices.Concat(l.Capabilities, l.Paths, l.containerAttributeItems())
 	for _, dir := range l.Owners {
 		items = append(items, ownersPrefix+dir)
 	}
@@ -198,7 +198,7 @@ func Announced(attributes map[string]string) Allowed {
 			l.Owners = append(l.Owners, dir)
 		} else if text, ok := strings.CutPrefix(item, upstreamPrefix); ok {
 			l.Upstreams = append(l.Upstreams, text)
-		} else if name, ok := strings.CutPrefix(item, devicePrefix); ok {
+		} else if name, ok := strings.CutPrefix(item, deviceItemPrefix); ok {
 			l.Devices = append(l.Devices, name)
 		} else if item == hostNetworkItem {
 			l.HostNetwork = true
@@ -226,13 +226,13 @@ func (l Allowed) Refusal(a Asked) string {
 		}
 	}
 	for _, dir := range a.Owners {
-		if !permits(l.Owners, dir) {
+		if !isMountAllowed(l.Owners, dir) {
 			return fmt.Sprintf("does not allow containers to use the machine's user ids in %[1]s (isonomia agent --allow-owners %[1]s)", dir)
 		}
 	}
 	const noPath = "does not allow services to mount the path %[1]s (isonomia agent --allow-path %[1]s)"
 	for _, m := range a.Mounts {
-		if !permits(l.Paths, m.From) && !permits(l.Owners, m.From) {
+		if !isMountAllowed(l.Paths, m.From) && !isMountAllowed(l.Owners, m.From) {
 			return fmt.Sprintf(noPath, m.From)
 		}
 	}

@@ -7,40 +7,40 @@ import (
 	"strings"
 )
 
-// upstreamPrefix marks Allowed.Upstreams in the attribute.
+// upstreamPrefix marks the items of Allowed.Upstreams in the node attribute state.AttrAllows.
 const upstreamPrefix = "upstream:"
 
-// upstreams are the servers that have a name, or an address in a network.
-type upstreams struct {
+// upstreamPattern matches external servers by host name or by IP network, and optionally by port.
+type upstreamPattern struct {
 	name    string
 	network netip.Prefix
-	port    uint16 // 0 = all
+	port    uint16 // 0 matches every port
 }
 
-// parseUpstreams reads a network, or a name or an address with or without a port.
-func parseUpstreams(text string) (u upstreams, ok bool) {
+// parseUpstreamPattern parses a network, or a host name or IP address with an optional port.
+func parseUpstreamPattern(text string) (u upstreamPattern, ok bool) {
 	only := func(a netip.Addr) netip.Prefix { return netip.PrefixFrom(a.Unmap(), a.Unmap().BitLen()) }
 	if network, err := netip.ParsePrefix(text); err == nil {
-		return upstreams{network: network}, true
+		return upstreamPattern{network: network}, true
 	}
 	if a, err := netip.ParseAddr(text); err == nil {
-		return upstreams{network: only(a)}, a.Zone() == ""
+		return upstreamPattern{network: only(a)}, a.Zone() == ""
 	}
 	if at, err := netip.ParseAddrPort(text); err == nil {
-		return upstreams{network: only(at.Addr()), port: at.Port()}, at.Port() != 0 && at.Addr().Zone() == ""
+		return upstreamPattern{network: only(at.Addr()), port: at.Port()}, at.Port() != 0 && at.Addr().Zone() == ""
 	}
 	name, digits, hasPort := strings.Cut(strings.ToLower(text), ":")
 	port, err := strconv.ParseUint(digits, 10, 16)
 	isName := name != "" && strings.Trim(name, "abcdefghijklmnopqrstuvwxyz0123456789-.") == ""
-	return upstreams{name: name, port: uint16(port)}, isName && (!hasPort || err == nil && port != 0)
+	return upstreamPattern{name: name, port: uint16(port)}, isName && (!hasPort || err == nil && port != 0)
 }
 
-// AllowsUpstream reports whether the ingress may connect to HOST:PORT. No network allows a name, since the author of a model may
-// control where that leads.
+// AllowsUpstream reports whether the ingress may connect to HOST:PORT. An allowed network never matches a host name, because the model's author may
+// control what the name resolves to.
 func (l Allowed) AllowsUpstream(address string) bool {
-	asked, ok := parseUpstreams(address)
+	asked, ok := parseUpstreamPattern(address)
 	return ok && asked.port != 0 && slices.ContainsFunc(l.Upstreams, func(text string) bool {
-		u, ok := parseUpstreams(text)
+		u, ok := parseUpstreamPattern(text)
 		hasHost := u.name != "" && u.name == asked.name || u.network.Contains(asked.network.Addr())
 		return ok && hasHost && (u.port == 0 || u.port == asked.port)
 	})

@@ -2,51 +2,51 @@ package schedule
 
 import "time"
 
-// A reading is what a zone's clocks show, written as a time in UTC. A clock change skips some readings, or repeats them.
+// In this file, a "reading" is a zone's wall-clock time, represented as a time in UTC. A daylight saving change skips or repeats some readings.
 
 const fullDay = 24 * time.Hour
 
-// In returns Next by the clocks of a zone. A schedule for every hour, or one whose minutes begin with *, keeps its pace
-// through a clock change. Any other has fixed times: each runs once, when the clocks first reach or pass it.
+// In returns a function like Next that uses the given time zone. A schedule for every hour, or whose minute field begins with *, keeps its interval
+// through a daylight saving change. Any other schedule has fixed times: each runs once, when the wall clock first reaches or passes it.
 func (s Schedule) In(zone *time.Location) func(time.Time) time.Time {
 	const everyHour = 1<<24 - 1
-	c := clock{zone, s.Next}
+	c := zonedSchedule{zone, s.Next}
 	if s.anyMinute || s.hour == everyHour {
-		return c.nextShown
+		return c.nextWallClockMatch
 	}
-	return c.nextReached
+	return c.nextFixedTime
 }
 
-// Every is like In, for the multiples of an interval: an hour gives each full hour, and 24 hours each midnight. Intervals of
-// more than an hour count as fixed times.
+// Every is like Schedule.In, for the multiples of an interval: one hour gives each full hour, and 24 hours each midnight. Intervals of more than an
+// hour count as fixed times.
 func Every(interval time.Duration, zone *time.Location) func(time.Time) time.Time {
-	c := clock{zone, func(t time.Time) time.Time { return t.Truncate(interval).Add(interval) }}
+	c := zonedSchedule{zone, func(t time.Time) time.Time { return t.Truncate(interval).Add(interval) }}
 	if interval <= time.Hour {
-		return c.nextShown
+		return c.nextWallClockMatch
 	}
-	return c.nextReached
+	return c.nextFixedTime
 }
 
-// clock turns scheduled readings into times.
-type clock struct {
+// zonedSchedule converts a schedule's wall-clock times in one time zone to absolute times.
+type zonedSchedule struct {
 	zone *time.Location
-	next func(reading time.Time) time.Time // zero: there is none
+	next func(reading time.Time) time.Time // returns the next scheduled wall-clock time, or zero if there is none
 }
 
-// offset returns how far the clocks are ahead of UTC at t, and until when at least; zero means for ever.
-func (c clock) offset(t time.Time) (ahead time.Duration, until time.Time) {
+// utcOffset returns the zone's offset from UTC at t, and a time until which it stays valid. A zero time means forever.
+func (c zonedSchedule) utcOffset(t time.Time) (ahead time.Duration, until time.Time) {
 	local := t.In(c.zone)
 	_, seconds := local.Zone()
-	if _, until = local.ZoneBounds(); !until.IsZero() && !until.After(t) { // Go ends a leap year a day early
+	if _, until = local.ZoneBounds(); !until.IsZero() && !until.After(t) { // ZoneBounds ends a leap year one day early
 		until = until.Add(fullDay)
 	}
 	return time.Duration(seconds) * time.Second, until.UTC()
 }
 
-// nextShown returns the first time after t at which the clocks show a scheduled reading. It is zero if they skip all of them.
-func (c clock) nextShown(t time.Time) time.Time {
+// nextWallClockMatch returns the first time after t at which the wall clock shows a scheduled time. It is zero if clock changes skip all.
+func (c zonedSchedule) nextWallClockMatch(t time.Time) time.Time {
 	for from := t.UTC().Add(time.Nanosecond); from.Sub(t) < horizon*fullDay; {
-		ahead, until := c.offset(from)
+		ahead, until := c.utcOffset(from)
 		reading := c.next(from.Add(ahead - time.Nanosecond))
 		if reading.IsZero() {
 			break
@@ -59,21 +59,21 @@ func (c clock) nextShown(t time.Time) time.Time {
 	return time.Time{}
 }
 
-// nextReached returns the first time after t at which the clocks get to a scheduled reading for the first time.
-func (c clock) nextReached(t time.Time) time.Time {
-	ahead, _ := c.offset(t)
+// nextFixedTime returns the first time after t at which the wall clock reaches or passes a scheduled time that it has not reached before.
+func (c zonedSchedule) nextFixedTime(t time.Time) time.Time {
+	ahead, _ := c.utcOffset(t)
 	for reading := c.next(t.UTC().Add(ahead)); !reading.IsZero(); reading = c.next(reading) {
-		if at := c.reaches(reading); at.After(t) {
+		if at := c.whenWallClockReaches(reading); at.After(t) {
 			return at
 		}
 	}
 	return time.Time{}
 }
 
-// reaches returns when the clocks first show a reading or a later one.
-func (c clock) reaches(reading time.Time) time.Time {
-	for from := reading.Add(-fullDay); ; { // no zone is that far ahead
-		ahead, until := c.offset(from)
+// whenWallClockReaches returns when the wall clock first shows the given time or a later one.
+func (c zonedSchedule) whenWallClockReaches(reading time.Time) time.Time {
+	for from := reading.Add(-fullDay); ; { // start a day early, because no zone is that far ahead of UTC
+		ahead, until := c.utcOffset(from)
 		switch at := reading.Add(-ahead); {
 		case at.Before(from):
 			return from

@@ -15,9 +15,9 @@ import (
 //go:embed zoneinfo.zip
 var zoneinfo string
 
-// zones yields the name and the data of each zone. The archive is not compressed, so this only hops from header to header;
-// archive/zip would build an index in each turn of a node.
-func zones(yield func(name, data string) bool) {
+// allZoneFiles yields the name and data of each time zone. The embedded archive is not compressed, so this only skips from header to header;
+// archive/zip would build an index in every iteration of the agent's loop.
+func allZoneFiles(yield func(name, data string) bool) {
 	const signature, dataSizeAt, nameSizeAt, extraSizeAt, nameAt = "PK\x03\x04", 18, 26, 28, 30
 	for rest := zoneinfo; strings.HasPrefix(rest, signature); {
 		header := []byte(rest[:nameAt])
@@ -31,9 +31,9 @@ func zones(yield func(name, data string) bool) {
 	}
 }
 
-// ZoneNames returns the names that Zone knows.
+// ZoneNames returns the names of all time zones that Zone accepts.
 func ZoneNames() (names []string) {
-	for name := range zones {
+	for name := range allZoneFiles {
 		names = append(names, name)
 	}
 	return names
@@ -41,7 +41,7 @@ func ZoneNames() (names []string) {
 
 // Zone returns the time zone with an IANA name, such as "Europe/Berlin".
 func Zone(name string) (*time.Location, error) {
-	for known, data := range zones {
+	for known, data := range allZoneFiles {
 		if known == name {
 			return time.LoadLocationFromTZData(name, []byte(data))
 		}

@@ -7,16 +7,16 @@ import (
 	"github.com/isonomia-mesh/isonomia/model/state"
 )
 
-// sharedSpace is what carriers and Tailscale use behind NAT (RFC 6598).
-const sharedSpace = "100.64.0.0/10"
+// carrierGradeNATRange is the address range that ISPs and Tailscale use behind NAT (RFC 6598).
+const carrierGradeNATRange = "100.64.0.0/10"
 
-// IsPrivate reports whether visitors from the internet cannot reach an IP address.
+// IsPrivate reports whether an IP address is unreachable from the internet.
 func IsPrivate(address string) bool {
 	ip, _ := netip.ParseAddr(address)
-	return ip.IsPrivate() || netip.MustParsePrefix(sharedSpace).Contains(ip)
+	return ip.IsPrivate() || netip.MustParsePrefix(carrierGradeNATRange).Contains(ip)
 }
 
-// NodeAddresses is AddressesOf for an ingress that is deployed.
+// NodeAddresses is like AddressesOf, but looks up the system of a deployed ingress itself.
 func NodeAddresses(s *state.State, in state.Ingress) map[string]string {
 	system := ""
 	if len(in.Hosts) > 0 {
@@ -25,8 +25,8 @@ func NodeAddresses(s *state.State, in state.Ingress) map[string]string {
 	return AddressesOf(s, system, in)
 }
 
-// AddressesOf returns the addresses that DNS may have for the nodes of an ingress, each with the id of its node. A node has
-// those that an admin has stated. Without any of that family, a manager has its address in the mesh, unless that is private and another's is not.
+// AddressesOf returns the IP addresses that DNS may publish for an ingress, each mapped to its node's id. These are the addresses that an admin has
+// assigned to the nodes. A manager with none in that IP family uses its mesh address, unless that is private and another node has a public one.
 func AddressesOf(s *state.State, system string, in state.Ingress) map[string]string {
 	serves := func(n state.Node) bool { return n.ID != "" && !n.Left && n.Serves(system, in) }
 	addresses, stated := map[string]string{}, map[string][]string{}
@@ -58,22 +58,22 @@ func AddressesOf(s *state.State, system string, in state.Ingress) map[string]str
 	return addresses
 }
 
-// WhyStay says why visitors would still arrive at a drained node if it left now; "" if none would, or if waiting would not help.
+// WhyStay returns why a drained node should not leave yet: clients would still be sent to it. It is "" if none would, or waiting is useless.
 func WhyStay(s *state.State, node string) string {
 	for ip, a := range s.Addresses.Refs("") {
 		if next := Holder(s, *a); a.Floating != nil && a.LeadsTo() == node && next != node && next != "" {
-			return withFault("the floating address "+ip+" still points to the node", a.Fault)
+			return appendFaultReason("the floating address "+ip+" still points to the node", a.Fault)
 		}
 	}
 	for _, k := range KeptHosts(s) {
-		if why := k.whyStay(s, node); why != "" {
+		if why := k.explainDNSStillPointsToNode(s, node); why != "" {
 			return why
 		}
 	}
 	return ""
 }
 
-func withFault(text string, f state.ProviderFault) string {
+func appendFaultReason(text string, f state.ProviderFault) string {
 	if f.Reason == "" {
 		return text
 	}

@@ -8,9 +8,9 @@ import (
 	"github.com/isonomia-mesh/isonomia/model/state"
 )
 
-// This file keeps the adoption of foreign records from costing a host its visitors.
+// This file checks that a host name stays reachable when the cluster replaces DNS records that it did not create (foreign records).
 
-// Irreplaceable returns those foreign values in whose place the cluster has no public address of the same family.
+// Irreplaceable returns the values of foreign DNS records for which the cluster has no public address of the same IP family.
 func (k Kept) Irreplaceable(s *state.State, foreign []string) []string {
 	public := slices.DeleteFunc(slices.Collect(maps.Keys(k.Eligible(s))), IsPrivate)
 	return slices.DeleteFunc(slices.Clone(foreign), func(value string) bool {
@@ -18,7 +18,8 @@ func (k Kept) Irreplaceable(s *state.State, foreign []string) []string {
 	})
 }
 
-// Unstated returns the first foreign address that leads to a member all the same, as by NAT, and that node's id; else "".
+// Unstated returns the first foreign address that actually reaches a cluster node, for example through NAT, and that node's id. Both are "" if there
+// is none.
 func (k Kept) Unstated(s *state.State, foreign []string) (address, node string) {
 	for _, value := range foreign {
 		if node := s.Arrivals.At(k.Host).Nodes[value]; s.IsMember(node) && !s.Addresses.Has(value) && len(k.Ingress.Floating) == 0 {

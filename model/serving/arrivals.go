@@ -9,14 +9,15 @@ import (
 	"github.com/isonomia-mesh/isonomia/model/state"
 )
 
-// Loss names the nodes at which visitors of a host arrive, and are not served.
+// Loss lists the nodes that clients of a host name are sent to, but that cannot serve them.
 type Loss struct {
 	Nodes []Verdict
-	Total bool // they have no other way in
-	ByDNS bool // other nodes could serve them, but the host's records lead to these
+	Total bool // no other node receives the host's clients, so all of them fail
+	ByDNS bool // other nodes could serve the clients, but the host's DNS records point to these
 }
 
-// LossOf judges a host of an ingress. Where an address leads to no known node, only the failure of all nodes is sure to be a loss.
+// LossOf returns the nodes at which clients of an ingress host fail. If the host resolves to an address outside the cluster, a loss is certain only
+// when all nodes fail.
 func LossOf(s *state.State, system string, in state.Ingress, host string) Loss {
 	verdicts := Nodes(s, system, in, host)
 	if !slices.ContainsFunc(verdicts, func(v Verdict) bool { return !v.Fails() }) {
@@ -25,7 +26,7 @@ func LossOf(s *state.State, system string, in state.Ingress, host string) Loss {
 	arrival := ArrivalOf(s, in, host)
 	loss, ways := Loss{ByDNS: true}, Entries(arrival)
 	for _, id := range ways {
-		// A living node that does not serve the host may have a balancer that does.
+		// A running node that does not serve the host is no loss, because a load balancer on it may serve the host.
 		if i := slices.IndexFunc(verdicts, func(v Verdict) bool { return v.Node == id }); i >= 0 && verdicts[i].Fails() {
 			loss.Nodes = append(loss.Nodes, verdicts[i])
 		} else if !s.IsMember(id) || s.Nodes.At(id).Down {
@@ -37,8 +38,9 @@ func LossOf(s *state.State, system string, in state.Ingress, host string) Loss {
 	return loss
 }
 
-// ArrivalOf says at which nodes the visitors of a host arrive now. A floating address moves faster than the leader looks hosts up.
-// If the host's name is not known to lead to a node, as behind a router, its visitors are taken to come by its floating addresses.
+// ArrivalOf returns the nodes that clients of a host name currently reach. It uses the current holder of each floating address, which moves faster
+// than the leader repeats its DNS lookups. If the name resolves to no known node, as behind a router, clients are assumed to use the floating
+// addresses.
 func ArrivalOf(s *state.State, in state.Ingress, host string) state.Arrival {
 	arrival := s.Arrivals.At(host)
 	if s.Addresses.Len() == 0 {
@@ -58,11 +60,11 @@ func ArrivalOf(s *state.State, in state.Ingress, host string) state.Arrival {
 	return arrival
 }
 
-// Entries returns the sorted ids of the nodes to which a host's records lead.
+// Entries returns the sorted ids of the nodes that a host's DNS records point to.
 func Entries(a state.Arrival) []string { return slices.Compact(slices.Sorted(maps.Values(a.Nodes))) }
 
-// Attribute says where the addresses of a host lead. local has the addresses of the machines that were asked and answered, by node id.
-// A node that did not answer keeps the addresses that it had, unless another has them now.
+// Attribute maps the resolved addresses of a host name to nodes. local has the interface addresses of the nodes that answered, by node id. A node
+// that did not answer keeps its previous addresses, unless another node has them now.
 func Attribute(s *state.State, host string, addresses []netip.Addr, local map[string][]netip.Addr) state.Arrival {
 	arrival, before := state.Arrival{Nodes: map[string]string{}}, s.Arrivals.At(host).Nodes
 	for _, address := range addresses {

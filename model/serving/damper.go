@@ -11,60 +11,60 @@ import (
 )
 
 const (
-	// raiseAfter outlasts a restart of a proxy, and the time in which the leader finds a node with instances dead.
-	raiseAfter = 10 * time.Second
-	// An obstacle that returns within flapWindow must stay away for a while, which doubles with each return.
-	firstHold, longestHold = 15 * time.Second, 4 * time.Minute
-	flapWindow             = 10 * time.Minute
+	// faultReportDelay is how long a fault must last before it is reported. It outlasts a proxy restart, and the detection of a dead backend node.
+	faultReportDelay = 10 * time.Second
+	// A fault that returns within flapWindow stays reported until it has been absent for a hold time, which doubles with each return.
+	initialFlapHoldTime, maxFlapHoldTime = 15 * time.Second, 4 * time.Minute
+	flapWindow                           = 10 * time.Minute
 )
 
-// Damper turns what a node sees at each look into what it reports, so that the log gets only changes that last.
+// Damper debounces the ingress faults that a node observes, so that only lasting changes are written to the Raft log.
 type Damper struct {
-	tracks map[trackKey]*track
+	faults map[faultKey]*faultHistory
 }
 
-type trackKey struct {
+type faultKey struct {
 	kind state.ObstacleKind
 	host string
 }
 
-type track struct {
-	state.Obstacle           // as it was when it was raised: a changing detail is no news
-	since, seen    time.Time // the first and the last look of its present spell; since is zero between spells
+type faultHistory struct {
+	state.Obstacle           // as first reported; later changes of its Detail are ignored
+	since, seen    time.Time // first and last observation of the current occurrence; since is zero while the fault is absent
 	raised         bool
 	hold           time.Duration
 	cleared        time.Time
 }
 
-// Resume continues from an earlier agent's report, so that a restart neither ends an obstacle nor repeats it.
+// Resume returns a Damper that continues from the node's last report, so that an agent restart neither clears nor repeats a fault.
 func Resume(report state.Entrance) *Damper {
-	d := &Damper{tracks: map[trackKey]*track{}}
+	d := &Damper{faults: map[faultKey]*faultHistory{}}
 	for _, o := range report.Obstacles {
-		d.tracks[trackKey{o.Kind, o.Host}] = &track{Obstacle: o, raised: true}
+		d.faults[faultKey{o.Kind, o.Host}] = &faultHistory{Obstacle: o, raised: true}
 	}
 	return d
 }
 
-// Report takes one look. Pending says that an obstacle is there and is not reported yet.
+// Report takes the faults seen in one check, and returns those to report. pending is set if a fault is present but has not lasted long enough.
 func (d *Damper) Report(httpPort int, seen []state.Obstacle, now time.Time) (report state.Entrance, pending bool) {
 	for _, o := range seen {
-		d.see(o, now)
+		d.recordFault(o, now)
 	}
 	report.HTTPPort = httpPort
-	for key, t := range d.tracks {
+	for key, t := range d.faults {
 		if !t.seen.Equal(now) {
 			if t.since = (time.Time{}); t.raised && now.Sub(t.seen) >= t.hold {
 				t.raised, t.cleared = false, now
 			}
 			if !t.raised && now.Sub(t.cleared) >= flapWindow {
-				delete(d.tracks, key)
+				delete(d.faults, key)
 			}
 		}
 		if pending = pending || !t.raised && !t.since.IsZero(); t.raised {
 			report.Obstacles = append(report.Obstacles, t.Obstacle)
 		}
 	}
-	slices.SortFunc(report.Obstacles, func(a, b state.Obstacle) int { // those of the whole node first
+	slices.SortFunc(report.Obstacles, func(a, b state.Obstacle) int { // faults of the whole node have no Host, and so come first
 		return cmp.Or(cmp.Compare(a.Host, b.Host), cmp.Compare(a.Kind, b.Kind))
 	})
 	if len(report.Obstacles) > state.MaxObstacles {
@@ -73,18 +73,18 @@ func (d *Damper) Report(httpPort int, seen []state.Obstacle, now time.Time) (rep
 	return report, pending
 }
 
-func (d *Damper) see(o state.Obstacle, now time.Time) {
-	key := trackKey{o.Kind, o.Host}
-	if d.tracks[key] == nil {
-		d.tracks[key] = &track{}
+func (d *Damper) recordFault(o state.Obstacle, now time.Time) {
+	key := faultKey{o.Kind, o.Host}
+	if d.faults[key] == nil {
+		d.faults[key] = &faultHistory{}
 	}
-	t := d.tracks[key]
-	if t.since, t.seen = cmp.Or(t.since, now), now; t.raised || now.Sub(t.since) < raiseAfter {
+	t := d.faults[key]
+	if t.since, t.seen = cmp.Or(t.since, now), now; t.raised || now.Sub(t.since) < faultReportDelay {
 		return
 	}
 	o.Detail = strings.Join(strings.FieldsFunc(o.Detail, unicode.IsControl), " ")
 	o.Detail = strings.ToValidUTF8(o.Detail[:min(len(o.Detail), state.MaxObstacleDetail)], "")
 	if t.Obstacle, t.raised = o, true; !t.cleared.IsZero() {
-		t.hold = min(max(2*t.hold, firstHold), longestHold)
+		t.hold = min(max(2*t.hold, initialFlapHoldTime), maxFlapHoldTime)
 	}
 }

@@ -7,11 +7,11 @@ import (
 	"github.com/isonomia-mesh/isonomia/model/state"
 )
 
-// LoopAdvice follows the URL of a host whose visitors are redirected for ever.
+// LoopAdvice is the message, printed after the URL, for a host whose clients are caught in a redirect loop.
 const LoopAdvice = "redirects to itself for ever. If a CDN asks the nodes by plain HTTP, have it use HTTPS (at Cloudflare: Full), or list it in trusted_proxies"
 
-// Detours returns the URLs of the hosts whose visitors pass something unknown, such as a CDN, by host. It leaves out those that a
-// visit would keep awake.
+// Detours returns the URL of each host name whose clients pass through something outside the cluster, such as a CDN. It omits on-demand services,
+// which a probe would keep awake.
 func Detours(s *state.State) map[string]string {
 	urls := map[string]string{}
 	for system, sys := range s.Systems.Refs("") {

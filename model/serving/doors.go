@@ -9,25 +9,25 @@ import (
 	"github.com/isonomia-mesh/isonomia/model/state"
 )
 
-// Visits is what the leader has found by coming the visitor's way. A new leader begins without.
+// Visits has the results of the leader's probes, which connect to the ingress as a client would. A new leader starts with none.
 type Visits struct {
-	Doors Findings `json:"doors"` // by Door.Address: no other node gets a connection
-	Loops Findings `json:"loops"` // by host: its visitors are redirected for ever
+	Doors Findings `json:"doors"` // by Door.Address; a failure means that no other node can connect
+	Loops Findings `json:"loops"` // by host name; a failure means a redirect loop
 }
 
-// Findings has an entry for everything that was tried. It is nil before the first round.
+// Findings has the result for every probed target. It is nil before the first round of probes.
 type Findings map[string]Finding
 
-// Finding is zero if nothing is known to be wrong.
+// Finding is the result of probing one target. It is zero if no failure is known.
 type Finding struct {
 	Since time.Time `json:"since,omitzero"`
-	Lasts bool      `json:"lasts,omitempty"` // a later try has confirmed it
+	Lasts bool      `json:"lasts,omitempty"` // a later probe has confirmed the failure
 }
 
-// ConfirmAfter is how long a failure must last to count.
-const ConfirmAfter = raiseAfter
+// ConfirmAfter is how long a probe must keep failing before the failure counts.
+const ConfirmAfter = faultReportDelay
 
-// After returns the findings after another round.
+// After returns the findings updated with one more round of probes.
 func (f Findings) After(tried, failed []string, now time.Time) Findings {
 	next := Findings{}
 	for _, key := range tried {
@@ -40,7 +40,7 @@ func (f Findings) After(tried, failed []string, now time.Time) Findings {
 	return next
 }
 
-// InDoubt reports whether the first round, or the confirmation of a failure, is still to come.
+// InDoubt reports whether no round of probes has run yet, or a failure still awaits confirmation.
 func (f Findings) InDoubt() bool {
 	for _, found := range f {
 		if !found.Since.IsZero() && !found.Lasts {
@@ -50,14 +50,14 @@ func (f Findings) InDoubt() bool {
 	return f == nil
 }
 
-// Door is a port at which a node should let visitors in.
+// Door is a public IP address and port at which a node should accept ingress clients.
 type Door struct {
-	Node    string // id
+	Node    string // node id
 	Address netip.AddrPort
 }
 
-// DoorsOf returns the doors that a host has or could get, by IP address. Behind a balancer there are none, for a firewall may
-// rightly admit only that.
+// DoorsOf returns, by IP address, the node ports at which clients reach or could reach a host name. It returns none behind a load balancer, because a
+// firewall may rightly admit only the balancer.
 func DoorsOf(s *state.State, system string, in state.Ingress, host string) map[string]Door {
 	if len(in.TrustedProxies) > 0 {
 		return nil
@@ -87,7 +87,7 @@ func workingNodes(s *state.State, system string, in state.Ingress, host string) 
 	return working
 }
 
-// DoorsToTry returns the doors of all hosts whose records lead to a node or are to, by Address.
+// DoorsToTry returns the node ports to probe, by Address, for all host names whose DNS records point to a node or are managed by the cluster.
 func DoorsToTry(s *state.State) map[string]Door {
 	doors := map[string]Door{}
 	for system, sys := range s.Systems.Refs("") {
@@ -105,8 +105,8 @@ func DoorsToTry(s *state.State) map[string]Door {
 	return doors
 }
 
-// IsShut judges a door by the addresses that some nodes have reached, by node id. A node passes its own firewall. One that reaches
-// no door of this kind, not even its own, tells only of itself: it may lack IPv6, or be behind a router that does not turn back.
+// IsShut reports whether the port is blocked, given the addresses that each probing node reached. The port's own node is ignored, because it passes
+// its own firewall. So is a node that reached no similar port, not even its own: it may lack IPv6, or be behind a router without hairpin NAT.
 func (d Door) IsShut(reached map[string][]netip.AddrPort) (shut bool) {
 	isAlike := func(a netip.AddrPort) bool {
 		return a.Port() == d.Address.Port() && a.Addr().Is4() == d.Address.Addr().Is4()
@@ -123,8 +123,8 @@ func (d Door) IsShut(reached map[string][]netip.AddrPort) (shut bool) {
 	return shut
 }
 
-// Reachable is Candidates without the addresses that are new and untried, or shut. If all are shut, the witnesses may be wrong:
-// then the records stay while one of them may work, and else follow the nodes as if nobody had knocked.
+// Reachable returns Candidates without the addresses that are blocked, or new and not yet probed. If all are blocked, the probes may be wrong: the
+// DNS records then stay as long as one of them may work, and otherwise follow the nodes as if there were no probes.
 func (k Kept) Reachable(s *state.State, live []string, knocks Findings) map[string]string {
 	doors := DoorsOf(s, k.System, k.Ingress, k.Host)
 	isShut := func(ip, _ string) bool {

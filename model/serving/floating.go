@@ -7,33 +7,33 @@ import (
 	"github.com/isonomia-mesh/isonomia/model/state"
 )
 
-// user is an ingress in force that may use a floating address, and asks for it.
-type user struct {
+// addressUser is a deployed ingress that requests a floating address, and is allowed to use it.
+type addressUser struct {
 	system  string
 	ingress state.Ingress
 }
 
-func usersOf(s *state.State, a state.Address) (users []user) {
+func ingressesUsingAddress(s *state.State, a state.Address) (users []addressUser) {
 	if a.Floating == nil {
 		return nil
 	}
 	for name, sys := range s.Systems.Refs("") {
 		for _, in := range sys.Ingresses() {
 			if a.FloatsFor(name) && slices.Contains(in.Floating, a.IP) {
-				users = append(users, user{name, in})
+				users = append(users, addressUser{name, in})
 			}
 		}
 	}
 	return users
 }
 
-// Holder returns the id of the node that should have an address. A floating one moves only to a node that serves more of its hosts,
-// or as many without being drained: each move cuts connections. If no node can serve, it stays.
+// Holder returns the id of the node that should have an address. Each move breaks connections, so a floating address moves only to a node that serves
+// more of its host names, or as many without being drained. If no node can serve, the address stays where it is.
 func Holder(s *state.State, a state.Address) string {
 	if a.Floating == nil {
 		return a.Node
 	}
-	users, served := usersOf(s, a), map[string]int{}
+	users, served := ingressesUsingAddress(s, a), map[string]int{}
 	for _, u := range users {
 		for _, host := range u.ingress.Hosts {
 			for _, v := range Nodes(s, u.system, u.ingress, host) {
@@ -57,7 +57,7 @@ func Holder(s *state.State, a state.Address) string {
 	if len(users) == 0 || !s.IsMember(holder) || s.Nodes.At(holder).Left {
 		holder = ""
 	}
-	for _, id := range managersFirst(s, state.SortedKeys(served)) {
+	for _, id := range sortManagersFirst(s, state.SortedKeys(served)) {
 		if merit(id) > merit(holder) {
 			holder = id
 		}
@@ -65,7 +65,7 @@ func Holder(s *state.State, a state.Address) string {
 	return holder
 }
 
-func managersFirst(s *state.State, ids []string) []string {
+func sortManagersFirst(s *state.State, ids []string) []string {
 	verdicts := make([]Verdict, len(ids))
 	for i, id := range ids {
 		verdicts[i].Node = id
@@ -82,7 +82,7 @@ func managersFirst(s *state.State, ids []string) []string {
 	return append(managers, workers...)
 }
 
-// AddressObstacle returns what a node has reported about a floating address.
+// AddressObstacle returns the fault of the given kind that a node has reported about a floating address.
 func AddressObstacle(s *state.State, node, ip string, kind state.ObstacleKind) (state.Obstacle, bool) {
 	for _, o := range s.Entrances.At(node).Obstacles {
 		if o.Kind == kind && o.Host == ip {
@@ -92,34 +92,34 @@ func AddressObstacle(s *state.State, node, ip string, kind state.ObstacleKind) (
 	return state.Obstacle{}, false
 }
 
-// isHeld reports whether a floating address leads to a node that has not reported it out of its reach.
-func isHeld(s *state.State, a state.Address) bool {
+// isFloatingAddressWorking reports whether a floating address is assigned to a node that has reported no fault with it.
+func isFloatingAddressWorking(s *state.State, a state.Address) bool {
 	_, unable := AddressObstacle(s, a.LeadsTo(), a.IP, state.ObstacleAddress)
 	_, taken := AddressObstacle(s, a.LeadsTo(), a.IP, state.ObstacleAddressTaken)
 	return a.LeadsTo() != "" && !unable && !taken
 }
 
-// Claim is a node's part in a floating address.
+// Claim tells a node what to do with one floating IP address.
 type Claim struct {
 	IP netip.Addr `json:"ip"`
-	// Hold is false for a node that only finds out whether it could.
+	// Hold is set if the node must configure the address. Otherwise the node only checks whether it could.
 	Hold bool `json:"hold,omitempty"`
-	// Routed says that a provider brings the packets. All serving nodes have such an address, so that its hook may take its time.
+	// Routed is set if the hosting provider routes the address. All serving nodes then configure it, so it does not matter how long the hook takes.
 	Routed bool `json:"routed,omitempty"`
 }
 
-// Claims returns a node's parts in the floating addresses.
+// Claims returns what a node must do for each floating address of the ingresses that it serves.
 func Claims(s *state.State, node string) (claims []Claim) {
 	for text, a := range s.Addresses.Refs("") {
 		ip, err := netip.ParseAddr(text)
-		if err == nil && slices.ContainsFunc(usersOf(s, *a), func(u user) bool { return s.Nodes.At(node).Serves(u.system, u.ingress) }) {
+		if err == nil && slices.ContainsFunc(ingressesUsingAddress(s, *a), func(u addressUser) bool { return s.Nodes.At(node).Serves(u.system, u.ingress) }) {
 			claims = append(claims, Claim{IP: ip, Hold: a.Node == node || a.HasHook(), Routed: a.HasHook()})
 		}
 	}
 	return claims
 }
 
-// Steered returns the State in which the leader has moved the floating addresses and changed the DNS records that it keeps.
+// Steered returns a copy of s as it will be once the leader has moved the floating addresses and updated the DNS records that it manages.
 func Steered(s *state.State) *state.State {
 	then := *s
 	for ip, a := range s.Addresses.All() {

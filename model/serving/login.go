@@ -9,15 +9,15 @@ import (
 	"github.com/isonomia-mesh/isonomia/model/state"
 )
 
-// Login is a port of a container that a forward authentication names by its URL.
+// Login is the container port of an authentication service that forward_auth refers to by URL.
 type Login struct {
 	System  string `json:"system"`
 	Service string `json:"service"`
-	Port    string `json:"port,omitempty"` // "" if the container does not declare Number
+	Port    string `json:"port,omitempty"` // port name; empty if the container does not declare the port Number
 	Number  uint16 `json:"number"`
 }
 
-// NetworksOf returns the networks of a system's containers, by their names in the cluster.
+// NetworksOf returns the cluster-wide names of the networks that a system's containers join.
 func NetworksOf(s *state.State, system string) (networks []string) {
 	for r := range s.SystemRefs(system) {
 		networks = append(networks, r.ClusterNetworks()...)
@@ -25,8 +25,8 @@ func NetworksOf(s *state.State, system string) (networks []string) {
 	return networks
 }
 
-// Outward says how a node reaches the servers that a path names by URL. Its agent may allow them, and a login service may be in one
-// of the system's networks. forbidden is the address of one for which neither holds.
+// Outward checks that node n may reach the servers that an ingress path names by URL. Each must be allowed by the node's agent, or be an
+// authentication service (login) on one of the system's networks. forbidden is the address of a server that is neither.
 func Outward(s *state.State, n state.Node, networks []string, p state.IngressPath) (login *Login, forbidden string) {
 	for _, address := range p.Upstreams() {
 		if rights.Announced(n.Attributes).AllowsUpstream(address) {
@@ -42,10 +42,10 @@ func Outward(s *state.State, n state.Node, networks []string, p state.IngressPat
 	return login, ""
 }
 
-// findLogin returns nil for a name with two meanings. As between containers, a short name has no dot.
+// findLogin returns the authentication service at address, or nil if the name matches none or several. A short name has no dot.
 func findLogin(s *state.State, networks []string, address string) (found *Login) {
 	host, digits, _ := strings.Cut(address, ":")
-	number, _ := strconv.ParseUint(digits, 10, 16) // the parser has written it
+	number, _ := strconv.ParseUint(digits, 10, 16) // cannot fail, because the model's parser formatted the address
 	isShared := func(network string) bool { return slices.Contains(networks, network) }
 	for _, r := range s.Instances.Refs("") {
 		hasShortName := !strings.Contains(host, ".") && (r.Service == host || slices.Contains(r.Aliases(), host))
@@ -69,14 +69,14 @@ func findLogin(s *state.State, networks []string, address string) (found *Login)
 	return found
 }
 
-// MayNameLogin reports whether an address that Outward has forbidden looks like that of a login service in the cluster.
+// MayNameLogin reports whether an address that Outward has forbidden looks like that of an authentication service in the cluster.
 func MayNameLogin(p state.IngressPath, address string) bool {
 	host, _, _ := strings.Cut(address, ":")
 	isServiceName := !strings.ContainsAny(host, ".[") && host != "localhost" || strings.HasSuffix(host, "."+state.Domain)
 	return address != "" && address != p.Upstream && isServiceName
 }
 
-// WhyForbidden says which server of an ingress a node cannot ask; "" if it can ask all.
+// WhyForbidden returns why a node may not connect to an external or authentication server of an ingress, or "" if it may connect to all.
 func WhyForbidden(s *state.State, n state.Node, system string, in state.Ingress) string {
 	for _, p := range in.Paths {
 		if len(p.Upstreams()) == 0 {
@@ -92,7 +92,7 @@ func WhyForbidden(s *state.State, n state.Node, system string, in state.Ingress)
 	return ""
 }
 
-// Guarded returns the ingresses of other systems that have a login service in the cluster, by name.
+// Guarded returns, by ingress name, the in-cluster authentication service of each ingress outside the system except.
 func Guarded(s *state.State, except string) map[string]Login {
 	logins := map[string]Login{}
 	for system, sys := range s.Systems.Refs("") {

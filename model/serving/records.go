@@ -11,14 +11,14 @@ import (
 	"github.com/isonomia-mesh/isonomia/model/state"
 )
 
-// Kept is a host whose address records the leader keeps.
+// Kept is a host name whose DNS address records the leader manages.
 type Kept struct {
 	Host    string
 	System  string
 	Ingress state.Ingress
 }
 
-// KeptHosts returns those of the ingresses that are in force.
+// KeptHosts returns the host names of all deployed ingresses whose DNS records the cluster manages.
 func KeptHosts(s *state.State) (hosts []Kept) {
 	for name, sys := range s.Systems.Refs("") {
 		for _, in := range sys.Ingresses() {
@@ -32,7 +32,7 @@ func KeptHosts(s *state.State) (hosts []Kept) {
 	return hosts
 }
 
-// Eligible returns all addresses that the host's records could have, each with the id of its node; a floating one has none.
+// Eligible returns all addresses that the host's DNS records could contain, each mapped to its node's id, or to "" for a floating address.
 func (k Kept) Eligible(s *state.State) map[string]string {
 	if len(k.Ingress.Floating) == 0 {
 		return AddressesOf(s, k.System, k.Ingress)
@@ -46,53 +46,53 @@ func (k Kept) Eligible(s *state.State) map[string]string {
 	return floating
 }
 
-// standing ranks the nodes for a record.
-type standing int
+// dnsFitness ranks how suitable a node is for a host's DNS records. Higher is better.
+type dnsFitness int
 
 const (
-	unfit          standing = iota
-	lastResort              // a drained node serves those who come
-	awaitsTheirCA           // the CA must find a node before any can serve
-	fitForVisitors          // it serves
+	fitnessNone                dnsFitness = iota
+	fitnessDrained                        // the node is drained, but still serves clients that reach it
+	fitnessAwaitingCertificate            // there is no certificate yet, and the CA must reach a node to issue one
+	fitnessServing                        // the node serves the host
 )
 
-// Candidates returns the eligible addresses of the nodes that stand best. It is empty if no node can serve. live has the
-// host's records: a node of which nothing is known gets none, and loses none.
+// Candidates returns the eligible addresses of the most suitable nodes, or none if no node can serve. live has the host's current DNS records: a node
+// with unknown status neither gains nor loses a record.
 func (k Kept) Candidates(s *state.State, live []string) map[string]string {
 	addresses := k.Eligible(s)
 	if len(k.Ingress.Floating) > 0 {
-		maps.DeleteFunc(addresses, func(ip, _ string) bool { return !isHeld(s, s.Addresses.At(ip)) })
+		maps.DeleteFunc(addresses, func(ip, _ string) bool { return !isFloatingAddressWorking(s, s.Addresses.At(ip)) })
 		return addresses
 	}
 	verdicts := map[string]Verdict{}
 	for _, v := range Nodes(s, k.System, k.Ingress, k.Host) {
 		verdicts[v.Node] = v
 	}
-	standings, best := map[string]standing{}, lastResort
+	standings, best := map[string]dnsFitness{}, fitnessDrained
 	for ip, node := range addresses {
-		standings[ip] = k.standingOf(s, verdicts[node], slices.Contains(live, ip))
+		standings[ip] = k.nodeFitness(s, verdicts[node], slices.Contains(live, ip))
 		best = max(best, standings[ip])
 	}
 	maps.DeleteFunc(addresses, func(ip, _ string) bool { return standings[ip] < best })
 	return addresses
 }
 
-func (k Kept) standingOf(s *state.State, v Verdict, published bool) standing {
+func (k Kept) nodeFitness(s *state.State, v Verdict, published bool) dnsFitness {
 	_, byDNS := k.Ingress.Challenger()
 	visitedByCA := k.Ingress.TLS.Mode == state.TLSAuto && !byDNS
 	switch {
 	case v.Fails(), (v.Unknown || !s.Entrances.Has(v.Node)) && !published, v.Kind == Uncertified && !visitedByCA:
-		return unfit
+		return fitnessNone
 	case s.Nodes.At(v.Node).Draining:
-		return lastResort
+		return fitnessDrained
 	case v.Kind == Uncertified:
-		return awaitsTheirCA
+		return fitnessAwaitingCertificate
 	}
-	return fitForVisitors
+	return fitnessServing
 }
 
-// Divide sorts the values of the host's records into the cluster's, each with the id of its node, and foreign ones. A record that a
-// person has made for a node is the cluster's.
+// Divide splits the values of the host's DNS records into the cluster's own, mapped to node ids, and foreign ones. A record that a user created for a
+// cluster node counts as the cluster's own.
 func (k Kept) Divide(s *state.State, live []string) (own map[string]string, foreign []string) {
 	known := k.Eligible(s)
 	for value, node := range s.DNSRecords.At(k.Host).Own {
@@ -100,7 +100,7 @@ func (k Kept) Divide(s *state.State, live []string) (own map[string]string, fore
 			known[value] = node
 		}
 	}
-	for id, n := range s.Nodes.Refs("") { // also those that do not serve this ingress
+	for id, n := range s.Nodes.Refs("") { // includes managers that do not serve this ingress
 		if _, has := known[n.Host]; !has && n.Server && !n.Removed {
 			known[n.Host] = id
 		}
@@ -116,7 +116,7 @@ func (k Kept) Divide(s *state.State, live []string) (own map[string]string, fore
 	return own, foreign
 }
 
-// FollowsKeptHost reports whether the host is a CNAME for another host of its system whose records the cluster keeps, as www often is.
+// FollowsKeptHost reports whether the host is a CNAME for another host of its system whose DNS records the cluster manages, as www often is.
 func (k Kept) FollowsKeptHost(s *state.State) bool {
 	live := s.DNSRecords.At(k.Host).Live
 	return len(live) == 1 && IsAlias(live[0]) && slices.ContainsFunc(KeptHosts(s), func(other Kept) bool {
@@ -124,14 +124,14 @@ func (k Kept) FollowsKeptHost(s *state.State) bool {
 	})
 }
 
-// Change is one round of writes to a host's records. Delete comes first.
+// Change is one batch of updates to a host's DNS records. The deletions are applied first.
 type Change struct{ Delete, Add []string }
 
 // IsZero reports whether there is nothing to write.
 func (c Change) IsZero() bool { return len(c.Delete)+len(c.Add) == 0 }
 
-// NextChange returns the writes that bring the records closer to wanted. An address goes only once a wanted one is seen, so no
-// failure leaves the host without any. A host with only foreign records is somebody else's site, and gets none beside them.
+// NextChange returns the updates that bring the DNS records closer to wanted. An address is deleted only after a wanted one is published, so a
+// failure never leaves the host without records. A host with only foreign records is somebody else's site, and is left alone.
 func NextChange(own map[string]string, foreign []string, wanted map[string]string) (c Change) {
 	if len(wanted) == 0 || len(own) == 0 && len(foreign) > 0 {
 		return c
@@ -149,20 +149,20 @@ func NextChange(own map[string]string, foreign []string, wanted map[string]strin
 		return slices.ContainsFunc(heirs, func(ip string) bool { return !slices.Contains(c.Add, ip) })
 	}
 	for _, value := range state.SortedKeys(own) {
-		if _, stays := wanted[value]; !stays && (hasSuccessor(value) || IsAlias(value)) { // a name with a CNAME takes no other record
+		if _, stays := wanted[value]; !stays && (hasSuccessor(value) || IsAlias(value)) { // delete a CNAME at once, because it excludes all other records
 			c.Delete = append(c.Delete, value)
 		}
 	}
 	return c
 }
 
-// IsAlias reports whether the value of a record is the target of a CNAME.
+// IsAlias reports whether the value of a DNS record is a CNAME target rather than an IP address.
 func IsAlias(value string) bool {
 	_, err := netip.ParseAddr(value)
 	return err != nil
 }
 
-func (k Kept) whyStay(s *state.State, node string) string {
+func (k Kept) explainDNSStillPointsToNode(s *state.State, node string) string {
 	records := s.DNSRecords.At(k.Host)
 	next := k.Candidates(s, records.Live)
 	if len(next) == 0 || slices.Contains(slices.Collect(maps.Values(next)), node) {
@@ -171,7 +171,7 @@ func (k Kept) whyStay(s *state.State, node string) string {
 	why := ""
 	for value, owner := range records.Own {
 		if owner == node && slices.Contains(records.Live, value) {
-			return withFault("the DNS records of "+k.Host+" still point to the node", records.Fault)
+			return appendFaultReason("the DNS records of "+k.Host+" still point to the node", records.Fault)
 		} else if owner == node {
 			why = fmt.Sprintf("DNS resolvers may still cache the node's address for %s, for up to %s", k.Host, quantity.Duration(k.Ingress.DNS.TTL))
 		}

@@ -1,5 +1,5 @@
-// Package serving says which nodes can serve a host, and what its visitors meet at the nodes to which its name leads.
-// It also decides where the DNS records and the floating addresses lead that the cluster keeps.
+// Package serving decides which nodes can serve an ingress host name, and whether clients are served at the nodes that the name resolves to. It also
+// decides which nodes the cluster's DNS records and floating IP addresses should point to.
 package serving
 
 import (
@@ -9,18 +9,18 @@ import (
 	"github.com/isonomia-mesh/isonomia/model/state"
 )
 
-// The obstacles that State shows without a report.
+// Kinds of fault that are derived from State, rather than reported by a node.
 const (
 	Gone        state.ObstacleKind = "gone"        // the node is down, has left, or was removed
 	Uncertified state.ObstacleKind = "uncertified" // the cluster has no certificate for the host
 	Drained     state.ObstacleKind = "drained"
 )
 
-// Host is one host of an ingress.
+// Host is one host name of an ingress.
 type Host struct {
 	Name    string
-	Ingress string // its first host
-	Plain   bool   // visitors are served by plain HTTP
+	Ingress string // name of the ingress, which is its first host name
+	Plain   bool   // clients are served by plain HTTP
 }
 
 // HostOf describes a host of one of a system's ingresses.
@@ -28,15 +28,15 @@ func HostOf(sys state.System, in state.Ingress, name string) Host {
 	return Host{Name: name, Ingress: in.Name(), Plain: in.TLS.Mode == state.TLSOff || sys.PlainAccess(name) != ""}
 }
 
-// Obstacle returns the first of a node's obstacles that keeps it from serving the host. The cluster judges the nodes' reports by
-// it, and each proxy its health path.
+// Obstacle returns the first of a node's faults that prevents it from serving the host. The cluster applies it to the nodes' reports, and each proxy
+// to answer its own health check.
 func (h Host) Obstacle(all []state.Obstacle) (state.Obstacle, bool) {
 	for _, o := range all {
 		concerned := false
 		switch o.Kind {
 		case state.ObstacleProxy:
 			concerned = true
-		case state.ObstacleHTTPPort: // with HTTPS, only the redirect is missing
+		case state.ObstacleHTTPPort: // for an HTTPS host, losing the HTTP port loses only the redirect
 			concerned = h.Plain
 		case state.ObstacleHTTPSPort:
 			concerned = !h.Plain
@@ -54,19 +54,19 @@ func (h Host) Obstacle(all []state.Obstacle) (state.Obstacle, bool) {
 
 // Verdict says whether a node can serve a host.
 type Verdict struct {
-	Node           string // id
-	state.Obstacle        // zero if it can, or if that is unknown
-	// Unknown says that no obstacle is known, and that the node has not ruled one out. Nodes of earlier releases never do.
+	Node           string // node id
+	state.Obstacle        // zero if the node can serve the host, or if that is unknown
+	// Unknown is set if no fault is known, but the node has not confirmed that there is none. Nodes of earlier releases never confirm it.
 	Unknown bool
 }
 
-// Serves reports whether visitors should be sent to the node.
+// Serves reports whether clients should be sent to the node.
 func (v Verdict) Serves() bool { return v.Kind == "" && !v.Unknown }
 
-// Fails reports whether the node is to blame for visitors who are not served. A drained one serves those who still come.
+// Fails reports whether the node itself fails the clients that reach it. A drained node does not, because it still serves them.
 func (v Verdict) Fails() bool { return v.Kind != "" && v.Kind != Drained && v.Kind != Uncertified }
 
-// Why words the obstacle as a sentence about the node.
+// Why describes the node's fault as a sentence, such as "n1 is down".
 func (v Verdict) Why(s *state.State) string {
 	name := s.NodeName(v.Node)
 	if n, member := s.Nodes.Get(v.Node); v.Kind == Gone && (!member || n.Removed || n.Left) {
@@ -75,7 +75,7 @@ func (v Verdict) Why(s *state.State) string {
 	return name + " " + Describe(v.Obstacle)
 }
 
-// Describe words an obstacle. The sentence lacks its subject, the node.
+// Describe describes a fault as a phrase to follow the node's name, such as "is down".
 func Describe(o state.Obstacle) string {
 	switch o.Kind {
 	case Gone:
@@ -92,7 +92,7 @@ func Describe(o state.Obstacle) string {
 	return "has no working proxy: " + o.Detail
 }
 
-// Nodes returns a verdict on each member that should serve a host of an ingress, in the order of their names.
+// Nodes returns, sorted by node name, whether each node that should serve an ingress host name is able to.
 func Nodes(s *state.State, system string, in state.Ingress, name string) (verdicts []Verdict) {
 	host := HostOf(s.Systems.At(system), in, name)
 	certified := host.Plain || s.Certificates.At(name).Issued.Chain != ""

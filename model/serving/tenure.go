@@ -11,43 +11,43 @@ import (
 )
 
 const (
-	// maxPerFamily keeps an answer within one datagram.
-	maxPerFamily = 8
-	// probation lets the holder of a floating address report that it cannot have it.
-	probation = 3 * raiseAfter
+	// maxRecordsPerIPFamily keeps a DNS response within one UDP datagram.
+	maxRecordsPerIPFamily = 8
+	// floatingAddressPublishDelay gives a node time to report that it cannot take a floating address, before the address is published in DNS.
+	floatingAddressPublishDelay = 3 * faultReportDelay
 )
 
-// Tenure is what a leader remembers of the records of one host. A new leader lacks it, and only waits for the TTL anew.
-// The zero value is ready.
+// Tenure is the leader's in-memory history of one host's DNS records. A new leader starts without it, and so only waits for the TTL again. The zero
+// value is ready for use.
 type Tenure struct {
-	returns map[string]*comeback // of the addresses that were withdrawn lately
-	gone    map[string]time.Time // since when the provider has not listed a value
-	held    map[string]time.Time // since when a floating address has been a candidate
+	backoffs       map[string]*republishBackoff // for each address that was recently removed from the records
+	unlistedSince  map[string]time.Time         // since when the DNS provider has not listed each value
+	candidateSince map[string]time.Time         // since when each floating address has been a candidate
 }
 
-// comeback is the wait of an address that was withdrawn. It doubles each time, as that of an obstacle does.
-type comeback struct {
+// republishBackoff delays republishing an address that was removed from DNS. The delay doubles with each removal.
+type republishBackoff struct {
 	withdrawn, fitSince time.Time
 	hold                time.Duration
 }
 
-// Withdrew notes that addresses were taken out of the records.
+// Withdrew records that the given addresses were removed from the DNS records.
 func (t *Tenure) Withdrew(values []string, now time.Time) {
-	if t.returns == nil {
-		t.returns = map[string]*comeback{}
+	if t.backoffs == nil {
+		t.backoffs = map[string]*republishBackoff{}
 	}
 	for _, value := range values {
-		before := cmp.Or(t.returns[value], &comeback{})
-		t.returns[value] = &comeback{withdrawn: now, hold: min(max(2*before.hold, firstHold), longestHold)}
+		before := cmp.Or(t.backoffs[value], &republishBackoff{})
+		t.backoffs[value] = &republishBackoff{withdrawn: now, hold: min(max(2*before.hold, initialFlapHoldTime), maxFlapHoldTime)}
 	}
 }
 
-// Choose returns the candidates that the records should have now, and when that may change. An address that was withdrawn returns
-// once it has been a candidate for a while, or at once if there is no other.
+// Choose returns the candidate addresses that DNS should list now, and when that may change. A removed address is listed again once it has been a
+// candidate for a while, or at once if there is no other.
 func (t *Tenure) Choose(candidates map[string]string, live []string, now time.Time) (wanted map[string]string, wake time.Time) {
-	candidates, wake = t.proven(candidates, live, now)
+	candidates, wake = t.withoutNewFloatingAddresses(candidates, live, now)
 	wanted = maps.Clone(candidates)
-	for value, c := range t.returns {
+	for value, c := range t.backoffs {
 		if _, fit := candidates[value]; !fit {
 			c.fitSince = time.Time{}
 		} else if c.fitSince = cmp.Or(c.fitSince, now); now.Sub(c.fitSince) < c.hold && !slices.Contains(live, value) {
@@ -55,38 +55,39 @@ func (t *Tenure) Choose(candidates map[string]string, live []string, now time.Ti
 			wake = Earlier(wake, c.fitSince.Add(c.hold))
 		}
 		if now.Sub(c.withdrawn) > flapWindow+c.hold {
-			delete(t.returns, value)
+			delete(t.backoffs, value)
 		}
 	}
 	if len(wanted) == 0 {
 		wanted = candidates
 	}
-	return few(wanted, live), wake
+	return limitRecordsPerFamily(wanted, live), wake
 }
 
-// proven leaves out the floating addresses that are on probation. A host without records has nothing to lose, and does not wait.
-func (t *Tenure) proven(candidates map[string]string, live []string, now time.Time) (proven map[string]string, wake time.Time) {
+// withoutNewFloatingAddresses drops the floating addresses that have been candidates for less than floatingAddressPublishDelay. A host without DNS
+// records has nothing to lose, and does not wait.
+func (t *Tenure) withoutNewFloatingAddresses(candidates map[string]string, live []string, now time.Time) (proven map[string]string, wake time.Time) {
 	proven, held := maps.Clone(candidates), map[string]time.Time{}
 	for value, node := range candidates {
 		if floats := node == ""; !floats || len(live) == 0 || slices.Contains(live, value) {
 			continue
 		}
-		if held[value] = cmp.Or(t.held[value], now); now.Sub(held[value]) < probation {
+		if held[value] = cmp.Or(t.candidateSince[value], now); now.Sub(held[value]) < floatingAddressPublishDelay {
 			delete(proven, value)
-			wake = Earlier(wake, held[value].Add(probation))
+			wake = Earlier(wake, held[value].Add(floatingAddressPublishDelay))
 		}
 	}
-	t.held = held
+	t.candidateSince = held
 	return proven, wake
 }
 
-// few keeps at most maxPerFamily addresses of each family, the published ones first.
-func few(addresses map[string]string, live []string) map[string]string {
+// limitRecordsPerFamily keeps at most maxRecordsPerIPFamily addresses of each IP family, preferring those already published.
+func limitRecordsPerFamily(addresses map[string]string, live []string) map[string]string {
 	kept, counts := map[string]string{}, map[bool]int{}
 	for _, value := range slices.Concat(live, state.SortedKeys(addresses)) {
 		node, is := addresses[value]
 		ip, _ := netip.ParseAddr(value)
-		if _, has := kept[value]; is && !has && counts[ip.Is4()] < maxPerFamily {
+		if _, has := kept[value]; is && !has && counts[ip.Is4()] < maxRecordsPerIPFamily {
 			kept[value] = node
 			counts[ip.Is4()]++
 		}
@@ -94,12 +95,12 @@ func few(addresses map[string]string, live []string) map[string]string {
 	return kept
 }
 
-// Own returns the next state.DNSRecords.Own: the values in use, and the former ones that resolvers may still have. wake is when the
-// first of those is forgotten.
+// Own returns the next state.DNSRecords.Own: the values in use, plus former values that resolvers may still cache. wake is when the first former
+// value expires.
 func (t *Tenure) Own(former, inUse map[string]string, ttl time.Duration, now time.Time) (own map[string]string, wake time.Time) {
 	own, gone := maps.Collect(maps.All(inUse)), map[string]time.Time{}
 	for _, value := range state.SortedKeys(former) {
-		since := cmp.Or(t.gone[value], now)
+		since := cmp.Or(t.unlistedSince[value], now)
 		if _, used := inUse[value]; !used && now.Sub(since) < ttl && len(own) < state.MaxDNSValues {
 			own[value], wake = former[value], Earlier(wake, since.Add(ttl))
 		}
@@ -107,7 +108,7 @@ func (t *Tenure) Own(former, inUse map[string]string, ttl time.Duration, now tim
 			gone[value] = since
 		}
 	}
-	t.gone = gone
+	t.unlistedSince = gone
 	return own, wake
 }
 

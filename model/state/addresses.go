@@ -2,23 +2,23 @@ package state
 
 import "slices"
 
-// Address is an IP address at which an admin lets visitors arrive. It belongs to one node, or it floats. Since AddressVersion.
+// Address is a public IP address for ingress clients, set by an admin. It is fixed to one node, or floats between nodes. Since AddressVersion.
 type Address struct {
-	IP string `cbor:"1,keyasint"` // as netip writes it
-	// Revision is the log index of the last change. A change must name it.
+	IP string `cbor:"1,keyasint"` // in the canonical form of package netip
+	// Revision is the log index of the last change. An update is refused unless it carries the current revision.
 	Revision uint64 `cbor:"2,keyasint"`
-	// Node is the id of the node that has it. For one that floats, the leader chooses; "" = no ingress asks for it.
+	// Node is the id of the node that has the address. The leader assigns a floating address, and leaves Node empty while no ingress uses it.
 	Node     string    `cbor:"3,keyasint,omitempty"`
 	Floating *Floating `cbor:"4,keyasint,omitempty"`
-	// Routed is the node for which the hook has last succeeded, and Fault why it has failed since.
+	// Routed is the node to which the hook last routed the address successfully. Fault says why the hook has failed since then.
 	Routed string        `cbor:"5,keyasint,omitempty"`
 	Fault  ProviderFault `cbor:"6,keyasint,omitzero"`
 }
 
 // Floating has an admin's settings for an address that moves between nodes.
 type Floating struct {
-	Systems []string `cbor:"1,keyasint,omitempty"` // that may use it; none = all
-	// Hook is a program on the managers that has the provider route the address to a node. Without one, the node announces it.
+	Systems []string `cbor:"1,keyasint,omitempty"` // the systems that may use the address; empty means all
+	// Hook is a program, run on a manager, that asks the hosting provider to route the address to a node. Otherwise the node announces it.
 	Hook []string `cbor:"2,keyasint,omitempty"`
 	User string   `cbor:"3,keyasint,omitempty"`
 }
@@ -28,10 +28,10 @@ func (a Address) FloatsFor(system string) bool {
 	return a.Floating != nil && (len(a.Floating.Systems) == 0 || slices.Contains(a.Floating.Systems, system))
 }
 
-// HasHook reports whether a provider routes the address.
+// HasHook reports whether the address floats and is moved by a hook program that calls the hosting provider.
 func (a Address) HasHook() bool { return a.Floating != nil && len(a.Floating.Hook) > 0 }
 
-// LeadsTo returns the id of the node at which the address's visitors arrive; "" if there is none.
+// LeadsTo returns the id of the node that receives the traffic for the address, or "" if no node does.
 func (a Address) LeadsTo() string {
 	if a.HasHook() {
 		return a.Routed
@@ -39,7 +39,7 @@ func (a Address) LeadsTo() string {
 	return a.Node
 }
 
-// SetAddress replaces or drops an Address, unless that has another Revision by now.
+// SetAddress is the command that stores or deletes an Address. It is refused if the stored Revision has changed.
 type SetAddress struct {
 	Address Address `cbor:"1,keyasint"`
 	Drop    bool    `cbor:"2,keyasint,omitempty"`

@@ -5,7 +5,7 @@ import (
 	"time"
 )
 
-// ReceiverKind says how a receiver is reached.
+// ReceiverKind is the channel over which alerts are delivered, such as a webhook or mail.
 type ReceiverKind string
 
 // Kinds of receiver.
@@ -20,13 +20,13 @@ const (
 	ReceiverHeartbeat    ReceiverKind = "heartbeat"
 )
 
-// Receiver is where alerts go.
+// Receiver is a destination for alerts, such as a chat, mailbox or webhook.
 type Receiver struct {
 	Name     string       `cbor:"1,keyasint"`
 	Kind     ReceiverKind `cbor:"2,keyasint"`
-	Box      []byte       `cbor:"3,keyasint"`           // its address and login, encrypted for managers
-	Severity string       `cbor:"4,keyasint"`           // the least that it is told of
-	Systems  []string     `cbor:"5,keyasint,omitempty"` // none = all, and the cluster itself
+	Box      []byte       `cbor:"3,keyasint"`           // the receiver's address and credentials, encrypted so that only managers can read them
+	Severity string       `cbor:"4,keyasint"`           // the lowest severity that the receiver is notified of
+	Systems  []string     `cbor:"5,keyasint,omitempty"` // only alerts of these systems are sent; empty means all systems and the cluster itself
 	Muted    bool         `cbor:"6,keyasint,omitempty"`
 	By       string       `cbor:"7,keyasint"`
 	At       time.Time    `cbor:"8,keyasint"`
@@ -34,92 +34,92 @@ type Receiver struct {
 	Failure ReceiverFailure `cbor:"9,keyasint,omitzero"`
 }
 
-// ReceiverFailure says why deliveries fail. It is zero if the last one succeeded.
+// ReceiverFailure says why deliveries to a receiver fail. It is zero if the last delivery succeeded.
 type ReceiverFailure struct {
 	Reason string    `cbor:"1,keyasint"`
 	Since  time.Time `cbor:"2,keyasint"`
 }
 
-// Silence holds back the alerts that match all of its fields that are not empty.
+// Silence suppresses the alerts that match all of its non-empty fields.
 type Silence struct {
 	ID      string    `cbor:"1,keyasint"`
 	Code    string    `cbor:"2,keyasint,omitempty"`
 	System  string    `cbor:"3,keyasint,omitempty"`
 	Service string    `cbor:"4,keyasint,omitempty"`
-	Node    string    `cbor:"5,keyasint,omitempty"` // name
-	Alert   string    `cbor:"6,keyasint,omitempty"` // id
+	Node    string    `cbor:"5,keyasint,omitempty"` // node name, not id
+	Alert   string    `cbor:"6,keyasint,omitempty"` // alert id
 	Until   time.Time `cbor:"7,keyasint"`
 	Why     string    `cbor:"8,keyasint,omitempty"`
 	By      string    `cbor:"9,keyasint"`
 	At      time.Time `cbor:"10,keyasint"`
 }
 
-// Delivery says how far a receiver has been told of an alert.
+// Delivery is the progress of notifying one receiver of an alert.
 type Delivery int
 
-// Values of Delivery. With either, the receiver is owed the alert's end.
+// Values of Delivery. With either value, the receiver must also be notified when the alert is resolved.
 const (
-	DeliveryOwed Delivery = 1 // recorded before the first attempt
+	DeliveryOwed Delivery = 1 // recorded before the first attempt to send the notification
 	DeliveryDone Delivery = 2
 )
 
-// Alert is the recent history of one problem, and who has been told of it.
+// Alert records the recent history of one problem, and which receivers have been notified of it.
 type Alert struct {
 	ID string `cbor:"1,keyasint"`
-	// Revision is the log index of the last change. A change must name it.
+	// Revision is the log index of the last change. An update is refused unless it carries the current revision.
 	Revision uint64 `cbor:"2,keyasint"`
 
 	Code     string `cbor:"3,keyasint"`
 	Severity string `cbor:"4,keyasint"`
 	System   string `cbor:"5,keyasint,omitempty"`
 	Service  string `cbor:"6,keyasint,omitempty"`
-	Node     string `cbor:"7,keyasint,omitempty"` // name
+	Node     string `cbor:"7,keyasint,omitempty"` // node name, not id
 	Subject  string `cbor:"8,keyasint,omitempty"`
 	Message  string `cbor:"9,keyasint"`
 	Hint     string `cbor:"10,keyasint,omitempty"`
 
 	Appearances int       `cbor:"11,keyasint"`
-	First       time.Time `cbor:"12,keyasint"`          // of the first appearance
-	Came        time.Time `cbor:"13,keyasint"`          // of the latest one
-	Gone        time.Time `cbor:"14,keyasint,omitzero"` // zero while the problem is there
+	First       time.Time `cbor:"12,keyasint"`          // when the problem first appeared
+	Came        time.Time `cbor:"13,keyasint"`          // when the problem last appeared
+	Gone        time.Time `cbor:"14,keyasint,omitzero"` // when the problem disappeared; zero while it persists
 
-	// These describe the latest time that the alert fired.
+	// The remaining fields describe the most recent firing of the alert.
 	Started    time.Time           `cbor:"15,keyasint,omitzero"` // when the problem began
 	Fired      time.Time           `cbor:"16,keyasint,omitzero"`
 	Resolved   time.Time           `cbor:"17,keyasint,omitzero"`
-	Deliveries map[string]Delivery `cbor:"18,keyasint,omitempty"` // by receiver, until it knows of the end
+	Deliveries map[string]Delivery `cbor:"18,keyasint,omitempty"` // by receiver name; an entry stays until the receiver is notified of the resolution
 }
 
 // Firing reports whether the alert has fired and is not resolved.
 func (a Alert) Firing() bool { return !a.Fired.IsZero() && a.Resolved.IsZero() }
 
-// AlertTiming has the times of alerts. The zero value stands for the defaults.
+// AlertTiming has the intervals and delays of alerting. The zero value selects the defaults.
 type AlertTiming struct {
-	Check     time.Duration `cbor:"1,keyasint"` // between two looks at the problems
-	Delay     time.Duration `cbor:"2,keyasint"` // for which a problem must last
-	Group     time.Duration `cbor:"3,keyasint"` // for which news wait for more
-	Repeat    time.Duration `cbor:"4,keyasint"` // between reminders
-	Resolve   time.Duration `cbor:"5,keyasint"` // for which a problem must be gone
-	Flap      time.Duration `cbor:"6,keyasint"` // within which a problem's return is counted
-	Heartbeat time.Duration `cbor:"7,keyasint"` // between calls of a heartbeat URL, or of Alertmanager
+	Check     time.Duration `cbor:"1,keyasint"` // interval between checks for problems
+	Delay     time.Duration `cbor:"2,keyasint"` // how long a problem must last before its alert fires
+	Group     time.Duration `cbor:"3,keyasint"` // how long a notification waits, so that others can be sent with it
+	Repeat    time.Duration `cbor:"4,keyasint"` // interval between reminders
+	Resolve   time.Duration `cbor:"5,keyasint"` // how long a problem must be gone before its alert is resolved
+	Flap      time.Duration `cbor:"6,keyasint"` // a problem that returns within this time counts as flapping
+	Heartbeat time.Duration `cbor:"7,keyasint"` // interval between calls to a heartbeat URL or to Alertmanager
 }
 
-// ConfigureAlerts is one change that a person makes: exactly one field is set.
+// ConfigureAlerts is the command with which a user changes the alert settings. Exactly one field is set.
 type ConfigureAlerts struct {
-	SetReceiver    *Receiver   `cbor:"1,keyasint,omitempty"` // adds or replaces it
+	SetReceiver    *Receiver   `cbor:"1,keyasint,omitempty"` // the receiver to add or replace
 	RemoveReceiver string      `cbor:"2,keyasint,omitempty"`
-	Mute           string      `cbor:"3,keyasint,omitempty"` // a receiver
+	Mute           string      `cbor:"3,keyasint,omitempty"` // name of the receiver to mute
 	Unmute         string      `cbor:"4,keyasint,omitempty"`
-	AddSilence     Silence     `cbor:"5,keyasint,omitzero"` // also drops those that expired before its At
+	AddSilence     Silence     `cbor:"5,keyasint,omitzero"` // adding a silence also deletes the silences that expired before its At
 	EndSilence     string      `cbor:"6,keyasint,omitempty"`
 	Timing         AlertTiming `cbor:"7,keyasint,omitzero"`
 }
 
-// RecordAlerts stores what was seen and delivered. It is refused if one of its alerts has another Revision by now.
+// RecordAlerts is the command that stores alerts and their delivery status. It is refused if the stored Revision of any alert has changed.
 type RecordAlerts struct {
 	Set      []Alert                    `cbor:"1,keyasint,omitempty"`
-	Drop     map[string]uint64          `cbor:"2,keyasint,omitempty"` // revisions, by id
-	Failures map[string]ReceiverFailure `cbor:"3,keyasint,omitempty"` // by receiver
+	Drop     map[string]uint64          `cbor:"2,keyasint,omitempty"` // the alerts to delete: expected revision by alert id
+	Failures map[string]ReceiverFailure `cbor:"3,keyasint,omitempty"` // by receiver name
 }
 
 func (ConfigureAlerts) command() {}
@@ -157,14 +157,14 @@ func setReceiver(t *tx, r Receiver) Result {
 		return refuse(ErrLimit, "a cluster has at most %d receivers", MaxReceivers)
 	}
 	t.s.Receivers = t.s.Receivers.Set(r.Name, r)
-	changeDeliveries(t, r.Name, func(d map[string]Delivery) { d[r.Name] = DeliveryOwed }) // its address may be new
+	changeDeliveries(t, r.Name, func(d map[string]Delivery) { d[r.Name] = DeliveryOwed }) // notify the receiver again, because its address may have changed
 	return Result{}
 }
 
 func removeReceiver(t *tx, name string) Result {
 	t.s.Receivers = t.s.Receivers.Delete(name)
 	if t.s.Receivers.Len() == 0 {
-		t.s.Alerts = Table[Alert]{} // nobody keeps them up to date any more
+		t.s.Alerts = Table[Alert]{} // alerts are not updated without receivers
 	}
 	changeDeliveries(t, name, func(d map[string]Delivery) { delete(d, name) })
 	return Result{}
@@ -205,7 +205,7 @@ func addSilence(s *State, silence Silence) Result {
 }
 
 func (t *tx) recordAlerts(c RecordAlerts) Result {
-	if t.s.Receivers.Len() == 0 { // as in every State before AlertsVersion
+	if t.s.Receivers.Len() == 0 { // also covers every State before AlertsVersion, which has no receivers
 		return refuse(ErrUnknown, "the cluster has no receivers")
 	}
 	alerts, stale := t.s.Alerts, false

@@ -12,15 +12,15 @@ const RoleMetrics = "metrics"
 // APIToken lets a program or a browser use the API over HTTPS.
 type APIToken struct {
 	ID      string    `cbor:"1,keyasint"` // SHA-256 of the secret, in hex
-	Name    string    `cbor:"2,keyasint"` // unique
+	Name    string    `cbor:"2,keyasint"` // unique in the cluster
 	Role    string    `cbor:"3,keyasint"`
-	Systems []string  `cbor:"4,keyasint,omitempty"` // nil = all
+	Systems []string  `cbor:"4,keyasint,omitempty"` // the systems that the token may access; nil means all
 	Created time.Time `cbor:"5,keyasint"`
 	Expires time.Time `cbor:"6,keyasint"`
 	By      string    `cbor:"7,keyasint"`
-	// Owner is the name of the person who made it, directly or through other tokens; "" = a user of a manager.
+	// Owner names the person who created the token, directly or through other tokens. It is empty if a local user of a manager node did.
 	Owner string `cbor:"8,keyasint,omitempty"`
-	// Maker is the id of the login or token that made it; "" = a user of a manager.
+	// Maker is the id of the login or token that created this token. It is empty if a local user of a manager node did.
 	Maker string `cbor:"9,keyasint,omitempty"`
 }
 
@@ -29,7 +29,7 @@ type CreateAPIToken struct {
 	Token APIToken `cbor:"1,keyasint"`
 }
 
-// RevokeAPIToken deletes a token, and all that were made with it.
+// RevokeAPIToken deletes a token, and all tokens that were created with it.
 type RevokeAPIToken struct {
 	ID string `cbor:"1,keyasint"`
 }
@@ -50,8 +50,8 @@ func roleRank(role string) int {
 	return slices.Index([]string{RoleMetrics, RoleReader, RoleDeployer, RoleAdmin}, role)
 }
 
-// checkMaker refuses a token that could do more, or live longer, than its maker.
-func checkMaker(s *State, tok APIToken) Result {
+// checkTokenWithinCreatorRights refuses a token that would have more rights, or expire later, than the login or token that creates it.
+func checkTokenWithinCreatorRights(s *State, tok APIToken) Result {
 	maker, known := s.Principal(tok.Maker)
 	parent, byToken := s.APITokens.Get(tok.Maker)
 	foreign := func(system string) bool { return !maker.May(system) }
@@ -75,11 +75,11 @@ func (t *tx) createAPIToken(c CreateAPIToken) Result {
 	case t.s.Version < APITokensVersion:
 		return refuse(ErrInvalid, "every node must be upgraded first")
 	case t.s.APITokens.Has(tok.ID):
-		return Result{} // a duplicate
+		return Result{} // the command was already applied
 	case tok.ID == "" || roleRank(tok.Role) < 0:
 		return refuse(ErrInvalid, "an API token needs an id and a role")
 	}
-	if r := checkMaker(t.s, tok); r.Code != OK {
+	if r := checkTokenWithinCreatorRights(t.s, tok); r.Code != OK {
 		return r
 	}
 	tok.Owner = t.s.People.At(tok.Maker).Name
@@ -108,7 +108,7 @@ func (t *tx) revokeAPIToken(c RevokeAPIToken) Result {
 	return Result{}
 }
 
-// StemsFrom reports whether a token has that id, or was made with the token that has it, directly or through others.
+// StemsFrom reports whether tok has the given id, or was created, directly or indirectly, with the token that has that id.
 func (s *State) StemsFrom(tok APIToken, id string) bool {
 	for range s.APITokens.Len() {
 		if tok.ID == "" || tok.ID == id {
@@ -119,7 +119,7 @@ func (s *State) StemsFrom(tok APIToken, id string) bool {
 	return false
 }
 
-// MetricsTokens returns the API tokens that stay when the secrets of all may be known. Workers see these anyway.
+// MetricsTokens returns the metrics-only API tokens. They are kept when all tokens may have leaked, because workers can see them anyway.
 func (s *State) MetricsTokens() Table[APIToken] {
 	return withoutAPITokens(s.APITokens, func(tok APIToken) bool { return tok.Role != RoleMetrics })
 }

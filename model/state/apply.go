@@ -16,9 +16,9 @@ func Apply(s *State, index uint64, cmds []Command) (*State, []Result) {
 			t.from = from.Node
 		} else {
 			results[i] = t.apply(c)
-			t.followCustody()
-			t.followLosses()
-			switchIngresses(t.s)
+			t.syncReplicationWithCustody()
+			t.updateLosses()
+			activateWantedIngresses(t.s)
 		}
 		results[i].Index = index
 	}
@@ -171,9 +171,9 @@ func (t *tx) apply(c Command) Result {
 	case ClaimRemote:
 		return t.claimRemote(c)
 	case RequestTask:
-		return t.requestTask(c)
+		return t.requestRemoteTask(c)
 	case RecordTask:
-		return t.recordTask(c)
+		return t.recordRemoteTask(c)
 	case KeepStateKey:
 		return t.keepStateKey(c)
 	case SetReplicas:
@@ -187,23 +187,23 @@ func (t *tx) apply(c Command) Result {
 	case ReportPrimary:
 		return t.reportPrimary(c)
 	case Depose:
-		return t.depose(c)
+		return t.deposePrimary(c)
 	case Acquit:
-		return t.acquit(c)
+		return t.applyAcquit(c)
 	case StopCopy:
-		return t.stopCopy(c)
+		return t.recordMirrorCleanStop(c)
 	case StartCopy:
-		return t.startCopy(c)
+		return t.consumeMirrorCleanStop(c)
 	case ReportComparison:
-		return t.reportComparison(c)
+		return t.reportMirrorComparison(c)
 	case ReportCopySaved:
-		return t.reportCopySaved(c)
+		return t.reportMirrorCopySaved(c)
 	case EvictSnapshot:
 		return t.evictSnapshot(c)
 	case WriteOffSnapshots:
 		return t.writeOffSnapshots(c)
 	case Nominate:
-		return t.nominate(c)
+		return t.nominateReplica(c)
 	case ReportEntrance:
 		return t.reportEntrance(c)
 	case RecordArrival:

@@ -77,7 +77,7 @@ func (t *tx) commit(c Commit) Result {
 	if len(p.Parts) != c.Parts {
 		return refuse(ErrInvalid, "%d of %d parts arrived", len(p.Parts), c.Parts)
 	}
-	if why := cmp.Or(stale(t.s, p.Begin), numbersTaken(t.s, p), snapshotsGone(t.s, p), overwrites(t.s, p), ingressTaken(t.s, p), repeatsJob(t.s, p)); why != "" {
+	if why := cmp.Or(stale(t.s, p.Begin), numbersTaken(t.s, p), snapshotsGone(t.s, p), describeRecoveryConflict(t.s, p), describeIngressConflict(t.s, p), repeatsJob(t.s, p)); why != "" {
 		t.s.Pending = t.s.Pending.Delete(c.Proposal)
 		return refuse(ErrStale, "%s", why)
 	}
@@ -102,7 +102,7 @@ func numbersTaken(s *State, p Pending) string {
 	for _, part := range p.Parts {
 		for _, r := range part.Reserve {
 			for _, have := range s.NumberHolders(r.Resource, r.Number, r.Node) {
-				if have.Key() != r.Key() && !released[have.Key()] && !mayReserveBeside(s, r, have) {
+				if have.Key() != r.Key() && !released[have.Key()] && !canShareReservedNumber(s, r, have) {
 					return fmt.Sprintf("number %d was reserved for %s meanwhile", have.Number, have.Service)
 				}
 			}
@@ -134,14 +134,14 @@ func (t *tx) makeGeneration(p Pending) Result {
 	g := Generation{System: b.System, Number: sys.Generation, Base: b.Base, Intent: intent.Number, Kind: b.Kind,
 		By: b.By, Why: b.Why, At: b.At, Digest: b.Digest}
 	g.Opened = opensAtOnce(t.s, g) || intent.KeepsRunning && sys.Settled != intent.Number
-	g.Ingress = publish(t.s, p)
-	fixedBefore := fixedNumbersOf(t.s, b.System)
+	g.Ingress = commitIngresses(t.s, p)
+	fixedBefore := fixedPortsOfSystem(t.s, b.System)
 	for _, part := range p.Parts {
 		releaseNumbers(t.s, part)
 	}
 	for _, part := range p.Parts {
 		reserveNumbers(t.s, part)
-		t.reload(part, &g)
+		t.applyNewSettings(part, &g)
 		g.Gone = append(g.Gone, part.Gone...)
 		for _, spec := range part.Added {
 			g.Added = append(g.Added, spec.Key)
@@ -167,19 +167,19 @@ func (t *tx) makeGeneration(p Pending) Result {
 		t.retire(key, b.Base)
 	}
 	if b.Intent == 0 {
-		passKnownPorts(t.s, b.System, fixedBefore)
+		transferKnownPorts(t.s, b.System, fixedBefore)
 	}
 	for _, part := range p.Parts {
 		setPolicies(t.s, b.System, part.Policies)
 		t.halt(part.Halts, cmp.Or(b.By, "an operator"), b.At)
 		t.demand(part.Demands, b.At)
 		t.setStopRules(part.StopRules)
-		t.rewire(part.Rewires)
+		t.applyRewires(part.Rewires)
 		for _, key := range part.Retry {
 			if r, ok := t.s.Instances.Get(key); ok && r.Phase == Failed {
 				t.replan(r, "tried again")
 			} else if r.RefusesReload() {
-				t.setRefusal(r, "")
+				t.setReloadRefusal(r, "")
 			}
 		}
 		for _, o := range part.Order {
@@ -248,7 +248,7 @@ func intentOf(s *State, p Pending, sys *System) Intent {
 			in.Source.Files[name] = append(slices.Clip(in.Source.Files[name]), bytes...)
 		}
 	}
-	return withProject(s, in, p)
+	return withProjectFields(s, in, p)
 }
 
 // addSaver adds an instance that only saves the state of a service where it is, if the service has no instance there.
@@ -321,7 +321,7 @@ func (t *tx) finish(c Finish) Result {
 			return refuse(ErrGate, "%s", why)
 		}
 		if sys.Settled != in.Number {
-			settleKnownPorts(t.s, c.System)
+			pruneKnownPorts(t.s, c.System)
 			in.Parent = sys.Settled
 			if in.Kind == KindRollback || in.Kind == KindAuto {
 				target, _ := t.s.Intent(c.System, in.Target)
@@ -330,8 +330,8 @@ func (t *tx) finish(c Finish) Result {
 		}
 		sys.Settled, in.Retries = in.Number, 0
 		t.s.Systems = t.s.Systems.Set(sys.Name, sys)
-		settlePublished(t.s, sys)
-		settleSecrets(t.s, in)
+		finalizeIngresses(t.s, sys)
+		finalizeSecrets(t.s, in)
 	}
 	in.Outcome, in.Reason, in.Next, in.Abort = c.Outcome, c.Reason, c.Next, ""
 	t.s.Intents = t.s.Intents.Set(SystemKey(in.System, in.Number), in)
@@ -350,7 +350,7 @@ func (t *tx) retry(c Retry) Result {
 			t.replan(r, "tried again")
 		} else if r.RefusesReload() && r.System == c.System {
 			again = true
-			t.setRefusal(r, "")
+			t.setReloadRefusal(r, "")
 		}
 	}
 	if in, ok := t.s.Intent(c.System, sys.Intent); ok && again {

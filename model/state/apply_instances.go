@@ -16,7 +16,7 @@ func (t *tx) setInstance(r Instance) {
 	if r.Phase != Lost && r.Phase != Planned && r.Phase != Prepared && r.Phase != Starting {
 		r.ServedIn = 0
 	}
-	if t.keepServing(r) {
+	if t.retainDisplacedInstance(r) {
 		return
 	}
 	if r.Obsolete && r.Exclusive && r.MayRun && r.Phase.Gone() && r.Phase != Lost {
@@ -146,8 +146,8 @@ func (t *tx) claim(c Claims, item Claim) Verdict {
 	r.Slept = r.Slept || item.Phase == Stopping && r.Phase == Active && !r.Obsolete && r.Halted == ""
 	r.Phase, r.Claim, r.Epoch, r.At, r.Reason = item.Phase, t.index, c.Epoch, c.At, ""
 	r.MayRun, r.Called = false, false // the claimed step takes over any process that still runs
-	t.revokeExpired(r)
-	noteAttempt(t.s, r, Report{})
+	t.revokeExpiredLease(r)
+	updateTakeOverAttempt(t.s, r, Report{})
 	if item.Run.After(r.Passed) {
 		r.Passed = item.Run
 	}
@@ -190,10 +190,10 @@ func (t *tx) report(c Reports, r Instance, item Report) Verdict {
 		return Verdict{}
 	}
 	if item.Phase == Unready {
-		return t.noteUnready(r)
+		return t.recordUnreadyReport(r)
 	}
 	if item.Phase == Reloaded {
-		t.reloaded(r, item)
+		t.applyReloadReport(r, item)
 		return Verdict{}
 	}
 	if item.Phase == Called || item.Phase == Sleeping {
@@ -215,14 +215,14 @@ func (t *tx) report(c Reports, r Instance, item Report) Verdict {
 	r.Phase, r.Reason, r.At, r.Attempts = item.Phase, cut(item.Reason, MaxOutput), c.At, item.Attempts
 	r.Output, r.Run = cut(item.Output, MaxOutput), r.Run.after(r, item)
 	item.Unloadable = item.Unloadable && was == Restoring
-	noteAttempt(t.s, r, item)
+	updateTakeOverAttempt(t.s, r, item)
 	switch {
 	case r.Phase == Active && r.Job:
 		r.Phase = Done
 	case r.Phase == Active && r.Managed:
 		r.SaveFailed = r.SaveFailed && !r.storedAsleep()
 		putCustody(t.s, r.CustodyKey(), AfterActive(t.s, r.InstanceSpec, t.index))
-		notePrimary(t.s, r)
+		recordPrimaryActive(t.s, r)
 		endConversion(t.s, r.InstanceSpec)
 		t.use(r)
 	case r.Phase == Active:
@@ -234,7 +234,7 @@ func (t *tx) report(c Reports, r Instance, item Report) Verdict {
 		r = asleep(r, r.Passed)
 	case r.Phase == Saved:
 		if item.Switchover != "" {
-			t.handOver(r.CustodyKey(), item.Switchover)
+			t.transferCustodyToReplica(r.CustodyKey(), item.Switchover)
 		} else {
 			snap := keepSnapshot(t.s, r, *item.Snapshot, c)
 			setCustody(t.s, r.CustodyKey(), AfterSaved(t.s, r.InstanceSpec, snap, t.index), c.At)
@@ -263,7 +263,7 @@ func (t *tx) report(c Reports, r Instance, item Report) Verdict {
 	r.Slept = r.Slept && (r.OnDemand != nil || r.Phase != Active)
 	t.setInstance(r)
 	if item.Phase == Saved {
-		t.revokeSaved(r)
+		t.revokeLeaseAfterFinalSnapshot(r)
 		t.sweep(t.s.ServiceInstances(r.System, r.Service))
 	}
 	return Verdict{}
@@ -278,7 +278,7 @@ func (t *tx) use(r Instance) {
 			data = append(data, d)
 		}
 	}
-	if r.Managed && (!hasDependents(t.s, r) || hasActiveFollower(t.s, r)) {
+	if r.Managed && (!hasDependents(t.s, r) || hasActiveClientByName(t.s, r)) {
 		data = append(data, r)
 	}
 	for _, d := range data {

@@ -64,7 +64,7 @@ func (t *tx) upgrade(c Upgrade) Result {
 		t.s.Cluster.ServerSQL = existingDatabases(t.s)
 	}
 	t.s.Version = c.Version
-	labelSnapshots(t.s, "")
+	backfillSnapshotVolumes(t.s, "")
 	return Result{}
 }
 
@@ -180,7 +180,7 @@ func (t *tx) lose(node, why string) {
 		if r.Job && !r.Obsolete {
 			t.loseJob(r, why)
 		} else if r.Phase != Failed {
-			r.ServedIn = servedIn(t.s, r)
+			r.ServedIn = lastServedGeneration(t.s, r)
 			if r.Phase == Sleeping { // nothing of it runs
 				r.Claim, r.Epoch = 0, 0
 			}
@@ -217,11 +217,11 @@ func (t *tx) markUp(c MarkUp) Result {
 	}
 	n.Down, n.Left, n.Fenced, n.Off = false, false, false, false
 	n.Saved = nil
-	expireUpTo(t.s, n.ID, 0)
+	expireLeasesUpToTerm(t.s, n.ID, 0)
 	t.s.Nodes = t.s.Nodes.Set(n.ID, n)
 	for _, r := range nodeInstances(t.s, n.ID) {
 		switch {
-		case t.keepServing(r):
+		case t.retainDisplacedInstance(r):
 		case r.Phase == Lost && r.Obsolete:
 			r.Phase, r.Reason, r.Claim, r.Epoch = Stopping, "node "+n.Name+" is back", t.index, n.Epoch
 			t.setInstance(r)
@@ -277,19 +277,19 @@ func (t *tx) takeOver(c TakeOver) Result {
 	case !c.Forced && !unmountable && BindingTerm(t.s, LeaseKey(c.System, c.Service), c.Node) > 0:
 		return refuse(ErrGate, "%s on %s may still be running", c.Service, n.Name)
 	}
-	t.revoke(c.Node, t.s.LeaseGroup(LeaseKey(c.System, c.Service))...)
-	snap = t.fetchable(snap)
+	t.revokeLeases(c.Node, t.s.LeaseGroup(LeaseKey(c.System, c.Service))...)
+	snap = t.pinBackupCopy(snap)
 	if !lost {
-		t.noteLoss(key, hasOldCopy, snap, c.At)
+		t.recordDataLoss(key, hasOldCopy, snap, c.At)
 	}
 	line := TakenOver(t.index, snap)
 	if snap.ID == held.Wanted {
 		line = held.Next
 	}
 	if t.s.Version >= FallBackVersion && snap.ID != held.Wanted { // the failure of a wanted one is its deployment's
-		a := firstAttempt(held, c.Node, snap, c.At)
+		a := newTakeOverAttempt(held, c.Node, snap, c.At)
 		a.Manual, a.Final = c.Manual || c.Forced, c.Exact
-		t.attempt(a, snap, c.At)
+		t.beginTakeOverAttempt(a, snap, c.At)
 	} else {
 		setCustody(t.s, key, Custody{Snapshot: snap.ID, Epoch: t.index, Timeline: line}, c.At)
 	}

@@ -8,24 +8,24 @@ import (
 	"time"
 )
 
-// SetReplicas says which nodes keep replicas of a server. New ones begin as Async.
+// SetReplicas is the command that sets which nodes keep replicas of a database server. New replicas start as Async.
 type SetReplicas struct {
 	Component string   `cbor:"1,keyasint"` // key in State.Custody
-	Base      uint64   `cbor:"2,keyasint"` // Replication.Revision
+	Base      uint64   `cbor:"2,keyasint"` // the expected Replication.Revision
 	Nodes     []string `cbor:"3,keyasint,omitempty"`
 }
 
-// MarkReplica sets the status of a replica. The primary's node may set any. The replica's own node may set Async, and must
-// do so after it has stopped its standby and before it rewinds, replaces or deletes the data.
+// MarkReplica sets the status of a replica. The primary's node may set any status. The replica's own node may set only Async, and must do so after it
+// has stopped its standby server and before it rewinds, replaces or deletes the data.
 type MarkReplica struct {
 	Component string        `cbor:"1,keyasint"`
-	Node      string        `cbor:"2,keyasint"` // that says so
-	Replica   string        `cbor:"3,keyasint"` // node id
-	Base      uint64        `cbor:"4,keyasint"` // Replica.Revision
+	Node      string        `cbor:"2,keyasint"` // id of the node that sends the command
+	Replica   string        `cbor:"3,keyasint"` // id of the replica's node
+	Base      uint64        `cbor:"4,keyasint"` // the expected Replica.Revision
 	Status    ReplicaStatus `cbor:"5,keyasint"`
 }
 
-// ReportReplica sets what a node says of its own replica.
+// ReportReplica is the command with which a node reports the port of its replica, and any problem with the replica.
 type ReportReplica struct {
 	Component string `cbor:"1,keyasint"`
 	Node      string `cbor:"2,keyasint"`
@@ -33,13 +33,13 @@ type ReportReplica struct {
 	Problem   string `cbor:"4,keyasint,omitempty"`
 }
 
-// Promote gives custody to a replica whose primary is fenced or deposed. If nothing is lost, the timeline stays.
+// Promote makes a replica the primary, once the old primary is fenced or deposed. The data keeps its timeline if no commit is lost.
 type Promote struct {
 	Component string `cbor:"1,keyasint"`
-	Node      string `cbor:"2,keyasint"`            // of the replica
-	Base      uint64 `cbor:"3,keyasint"`            // Replica.Revision
-	Forced    bool   `cbor:"4,keyasint,omitempty"`  // a person does not wait for the primary's lease
-	Unproven  bool   `cbor:"10,keyasint,omitempty"` // a person accepts Replica.Unproven
+	Node      string `cbor:"2,keyasint"`            // id of the replica's node
+	Base      uint64 `cbor:"3,keyasint"`            // the expected Replica.Revision
+	Forced    bool   `cbor:"4,keyasint,omitempty"`  // the user chose not to wait until the primary's lease expires
+	Unproven  bool   `cbor:"10,keyasint,omitempty"` // the user accepts a replica that may lack commits (Replica.Unproven)
 }
 
 func (SetReplicas) command()   {}
@@ -90,13 +90,13 @@ func (t *tx) markReplica(c MarkReplica) Result {
 	case c.Node == c.Replica && !advances:
 	case c.Node != all.Primary || all.Primary == "":
 		return refuse(ErrDenied, "%s is not the primary", t.s.NodeName(c.Node))
-	case t.s.Nodes.At(c.Node).Down: // it must not keep a replica from taking its place
+	case t.s.Nodes.At(c.Node).Down: // a primary that is marked down must not block the promotion of a replica
 		return refuse(ErrEpoch, "node %s was marked down since", t.s.NodeName(c.Node))
 	case all.Deposed || all.Behind:
 		return refuse(ErrGate, "a replica is to take the place of the primary on %s", t.s.NodeName(c.Node))
 	}
 	if advances {
-		all.CleanStops = nil // both copies run. One that has started without a quorum could not withdraw its token
+		all.CleanStops = nil // both copies run again, and a copy that started without a quorum could not withdraw its clean-stop token
 	}
 	if c.Status == Sync {
 		replica.Difference = ""
@@ -133,35 +133,35 @@ func (t *tx) promote(c Promote) Result {
 		return refuse(ErrGate, "%s", why)
 	}
 	was := t.s.Replication.At(c.Component)
-	t.revoke(was.Primary, t.s.LeaseGroup(LeaseKeyOf(c.Component))...)
+	t.revokeLeases(was.Primary, t.s.LeaseGroup(LeaseKeyOf(c.Component))...)
 	if c.Node == was.Primary {
-		t.fork(c.Component)
+		t.startTimelineAfterPromotion(c.Component)
 	} else {
-		t.handOver(c.Component, c.Node)
+		t.transferCustodyToReplica(c.Component, c.Node)
 	}
 	if was.Deposed || c.Node == was.Primary {
-		t.unseat(c.Component, was.Primary, "the data on "+t.s.NodeName(c.Node)+" are promoted")
+		t.replanInstancesOfOldPrimary(c.Component, was.Primary, "the data on "+t.s.NodeName(c.Node)+" are promoted")
 	}
 	return Result{}
 }
 
-// fork begins a new timeline for data that are promoted although they may lack commits.
-func (t *tx) fork(component string) {
+// startTimelineAfterPromotion begins a new timeline for a copy that is promoted although it may lack commits.
+func (t *tx) startTimelineAfterPromotion(component string) {
 	held, all := t.s.Custody.At(component), t.s.Replication.At(component)
 	held.Timeline, held.Epoch, all.Promoting, all.Forks = fmt.Sprint(t.index, takenOver), t.index, true, true
 	putCustody(t.s, component, held)
 	t.s.Replication = t.s.Replication.Set(component, all)
 }
 
-// handOver gives custody to a replica. The former primary is the last of the replicas until the leader decides otherwise.
-func (t *tx) handOver(component, node string) {
+// transferCustodyToReplica makes a replica's node the owner of the data. The old primary becomes the last replica until the leader changes the list.
+func (t *tx) transferCustodyToReplica(component, node string) {
 	held, all := t.s.Custody.At(component), t.s.Replication.At(component)
 	if held.Node == node {
 		return
 	}
 	heir, _ := all.Replica(node)
 	if t.s.Version >= DeposalVersion {
-		all = t.withWholeCopies(all)
+		all = t.markCompleteCopies(all)
 	} else if t.s.Policies.At(LeaseKeyOf(component)).Replicas > 0 {
 		all.Replicas = append(slices.Clip(all.Replicas), t.newReplica(held.Node))
 	}
@@ -169,15 +169,15 @@ func (t *tx) handOver(component, node string) {
 	putCustody(t.s, component, held)
 	t.s.Replication = t.s.Replication.Set(component, all)
 	if t.s.Version >= DeposalVersion && !heir.HasAll() {
-		t.fork(component)
-		for _, store := range t.s.withSnapshots(component) {
-			t.noteLoss(store, all.Primary, Snapshot{}, time.Time{})
+		t.startTimelineAfterPromotion(component)
+		for _, store := range t.s.snapshottedComponents(component) {
+			t.recordDataLoss(store, all.Primary, Snapshot{}, time.Time{})
 		}
 	}
 }
 
-// withWholeCopies notes which copies can still be promoted if the next primary fails before it serves.
-func (t *tx) withWholeCopies(all Replication) Replication {
+// markCompleteCopies records which copies have every commit, and so can still be promoted if the next primary fails before it serves.
+func (t *tx) markCompleteCopies(all Replication) Replication {
 	former := t.newReplica(all.Primary)
 	former.Whole = !all.Behind && !all.Forks
 	all.Replicas, all.Forks = append(slices.Clone(all.Replicas), former), false
@@ -190,18 +190,18 @@ func (t *tx) withWholeCopies(all Replication) Replication {
 	return all
 }
 
-// WithPrimary returns a copy of s after the promotion of a replica, for forecasts.
+// WithPrimary returns a copy of s as it would be after promoting the replica on node. It is used to predict the effect of a promotion.
 func (s *State) WithPrimary(component, node string) *State {
 	then := *s
 	then.answers = nil
 	t := &tx{s: &then, index: s.Index}
-	t.handOver(component, node)
-	t.followCustody()
+	t.transferCustodyToReplica(component, node)
+	t.syncReplicationWithCustody()
 	return &then
 }
 
-// notePrimary records that r, which has custody, is active.
-func notePrimary(s *State, r Instance) {
+// recordPrimaryActive updates a server's replication record when its primary r has become active, which completes any promotion.
+func recordPrimaryActive(s *State, r Instance) {
 	if r.Replicates && s.Version >= ReplicationVersion {
 		all := s.Replication.At(r.CustodyKey())
 		all.Promoting, all.Forks, all.Volume = false, false, r.DataVolume()
@@ -212,8 +212,8 @@ func notePrimary(s *State, r Instance) {
 	}
 }
 
-// release lets a primary that serves acknowledge commits without the copies that could have taken its place.
-func release(s *State, component string, all Replication) Replication {
+// releaseFallbackCopies clears Replica.Whole once the new primary serves, so that its commits no longer wait for those replicas.
+func releaseFallbackCopies(s *State, component string, all Replication) Replication {
 	if all.Promoting || all.Behind || all.Deposed || !all.keepsWhole() {
 		return all
 	}
@@ -225,20 +225,20 @@ func release(s *State, component string, all Replication) Replication {
 	return all
 }
 
-// followCustody adjusts replicas and carried states to the custody of their servers. It runs after each command, so that no way
-// in which a custody changes can leave a replica Sync.
-func (t *tx) followCustody() {
+// syncReplicationWithCustody updates each server's replicas and databases to match the node that owns its data (custody). It runs after every
+// command, so that no change of ownership can leave a replica marked as Sync.
+func (t *tx) syncReplicationWithCustody() {
 	for component, all := range t.s.Replication.All() {
-		if isForsaken(t.s, component) {
+		if isAbandonedMirror(t.s, component) {
 			t.dropMirror(component)
 		}
 		held, exists := t.s.Custody.Get(component)
 		if !exists {
 			t.s.Replication = t.s.Replication.Delete(component)
-			t.dropCarried(component)
+			t.dropCarriedCustodies(component)
 			continue
 		}
-		all = release(t.s, component, all)
+		all = releaseFallbackCopies(t.s, component, all)
 		changed := held.Node != all.Primary || held.Timeline != all.Timeline
 		gone := func(x Replica) bool { return x.Node == held.Node || !t.s.Nodes.Has(x.Node) }
 		if !changed && !slices.ContainsFunc(all.Replicas, gone) {
@@ -265,8 +265,8 @@ func (t *tx) followCustody() {
 		}
 		t.s.Replication = t.s.Replication.Set(component, now)
 		if held.Node != all.Primary && held.Node != "" {
-			t.arrived(component, held.Node)
-			t.carry(component, held.Node)
+			t.handleCustodyArrival(component, held.Node)
+			t.moveCarriedCustodies(component, held.Node)
 		}
 	}
 }

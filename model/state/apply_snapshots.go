@@ -12,7 +12,7 @@ import (
 func keepSnapshot(s *State, r Instance, snap Snapshot, c Reports) Snapshot {
 	snap.System, snap.Service, snap.Container = r.System, r.Service, r.Container
 	snap.Node, snap.At = r.Node, c.At
-	snap = withFirstHolder(s, snap)
+	snap = withInitialLocation(s, snap)
 	snap.Timeline, snap.Of = s.Custody.At(r.CustodyKey()).Timeline, dataOf(s, snap.System)
 	if r.Obsolete {
 		snap.Of, snap.Incidental = r.Last, true
@@ -28,11 +28,11 @@ func addSnapshot(s *State, snap Snapshot) Snapshot {
 	snap.Bystander = snap.Bystander && snap.Incidental
 	snap.SecondCopy = snap.SecondCopy && snap.Incidental && s.Version >= ApplicationVersion
 	snap.Optional = snap.Optional && snap.Incidental && s.Version >= OptionalSnapshotVersion
-	snap.Archive = keptArchive(s, snap.Archive)
-	snap.Contents = contentsOf(s, snap)
+	snap.Archive = sanitizeArchive(s, snap.Archive)
+	snap.Contents = computeSnapshotContents(s, snap)
 	snap.Volume = volumeLabel(s, snap.CustodyKey())
-	snap.Cut = keptCut(s, snap)
-	endLossesIn(s, snap)
+	snap.Cut = sanitizeSnapshotGroup(s, snap)
+	clearLossesRestoredBy(s, snap)
 	counter := snapshotCounter(snap.CustodyKey())
 	n := lastSnapshotNumber(s, snap.CustodyKey())
 	if last, ok := s.Snapshots.Get(SnapshotKey(snap.System, snap.Service, snap.Container, uint64(n))); ok && last.ID == snap.ID && last.Facts == snap.Facts && last.Timeline == snap.Timeline && last.Stray == snap.Stray {
@@ -147,12 +147,12 @@ func (t *tx) takeSnapshot(c TakeSnapshot) Result {
 		return refuse(ErrInvalid, "a snapshot needs an id, a system, a service and a container")
 	case !c.Foreign && t.s.Custody.At(snap.CustodyKey()).Node != snap.Node:
 		return refuse(ErrStale, "the state of %s is not on %s any more", snap.Service, n.Name)
-	case snap.Remote != "" && !t.s.canHold(snap.Remote):
+	case snap.Remote != "" && !t.s.canEvictToRemote(snap.Remote):
 		return refuse(ErrStale, "remote %.80q, which has the snapshot, was removed", snap.Remote)
 	case snap.Kind().IsStray() && strays(t.s, snap) >= MaxStrays:
 		return refuse(ErrLimit, "%s has %d snapshots of stale copies: look at them, and drop them with isonomia gc --strays", snap.Service, MaxStrays)
 	}
-	snap = withFirstHolder(t.s, snap)
+	snap = withInitialLocation(t.s, snap)
 	snap.Of, snap.Timeline = 0, ""
 	if !c.Foreign {
 		snap.Stray = false
@@ -164,7 +164,7 @@ func (t *tx) takeSnapshot(c TakeSnapshot) Result {
 
 // strays counts those of the same kind: the stale copies of many failovers must not block a restore to a time.
 func strays(s *State, of Snapshot) (n int) {
-	of.Archive = keptArchive(s, of.Archive)
+	of.Archive = sanitizeArchive(s, of.Archive)
 	for _, snap := range s.ComponentSnapshots(CustodyKey(of.System, of.Service, of.Container)) {
 		if snap.Kind() == of.Kind() {
 			n++

@@ -8,39 +8,39 @@ import (
 	"strings"
 )
 
-// Bind is a volume block or a mount block: something that the program of an image sees at a path.
+// Bind is a volume, package or file that is mounted at a path in a container. It comes from a volume block or a mount block of the model.
 type Bind struct {
 	At       string `json:"at"`
 	ReadOnly bool   `json:"read_only,omitempty"`
 
-	// Exactly one of these four says what is there.
-	Own     string `json:"own,omitempty"`     // the name of a volume in the service's own state
-	Shared  string `json:"shared,omitempty"`  // a service of type volume
+	// Exactly one of the next four fields is set, and names the source of the mount.
+	Own     string `json:"own,omitempty"`     // name of a volume that is part of the service's own data
+	Shared  string `json:"shared,omitempty"`  // name of a service of type volume
 	Package string `json:"package,omitempty"` // a key of Spec.Uses
 	File    string `json:"file,omitempty"`    // a key of Spec.Files
 
-	Subpath string `json:"subpath,omitempty"` // below Shared or Package; "" = all of it
-	NoSeed  bool   `json:"no_seed,omitempty"` // a new volume does not get the image's files
-	Mode    uint32 `json:"mode,omitempty"`    // of File
+	Subpath string `json:"subpath,omitempty"` // the path inside Shared or Package to mount; empty mounts the whole source
+	NoSeed  bool   `json:"no_seed,omitempty"` // do not copy the image's files into a new volume
+	Mode    uint32 `json:"mode,omitempty"`    // permission bits of File
 
-	Mirrored bool `json:"mirrored,omitempty"` // Shared lies on the mirror
+	Mirrored bool `json:"mirrored,omitempty"` // the Shared volume is stored on the system's mirrored disk
 
 	// Writable says that a container gets its own copy of the file of Package or File, and may change the copy. Since Version 24.
 	Writable bool `json:"writable,omitempty"`
 }
 
-// IsVolume reports whether b has data that outlast its program.
+// IsVolume reports whether b mounts a volume, whose data outlives the container.
 func (b Bind) IsVolume() bool { return b.Own != "" || b.Shared != "" }
 
 // Binds is a list of Bind as JSON, so that Launch is comparable.
 type Binds string
 
-// BindsOf encodes a list, in the order of its paths.
+// BindsOf encodes a list of mounts as JSON, sorted by mount path.
 func BindsOf(list []Bind) Binds {
 	if len(list) == 0 {
 		return ""
 	}
-	raw, _ := json.Marshal(slices.SortedFunc(slices.Values(list), func(a, b Bind) int { return strings.Compare(a.At, b.At) })) // plain data
+	raw, _ := json.Marshal(slices.SortedFunc(slices.Values(list), func(a, b Bind) int { return strings.Compare(a.At, b.At) })) // cannot fail for plain structs
 	return Binds(raw)
 }
 
@@ -52,7 +52,7 @@ func (b Binds) List() (list []Bind) {
 	return list
 }
 
-// Writes returns what the program may change outside its own state: absolute paths of the node, and the names of shared volumes.
+// Writes returns the service's writable mounts outside its own data: absolute host paths, and names of shared volumes.
 func (l Launch) Writes() (all []string) {
 	for mount := range strings.SplitSeq(l.Mounts, "\n") {
 		if from, _, ok := strings.Cut(mount, ":"); ok && !strings.HasSuffix(mount, ":ro") {
@@ -67,13 +67,13 @@ func (l Launch) Writes() (all []string) {
 	return all
 }
 
-// WritesAlone reports whether the instance writes to a mount, and does not expect another version of its program there.
+// WritesAlone reports whether the instance has a writable mount that its old and new versions must not use at the same time.
 func (r InstanceSpec) WritesAlone() bool {
 	return r.Update != nil && r.Update.StopFirst && len(r.Spec.Launch.Writes()) > 0
 }
 
-// noFormerWriter holds when no service still runs that gives up a mount to which r writes. It may be r's program under its old name.
-func noFormerWriter(s *State, r Instance) string {
+// gateNoOldMountWriter blocks the start of r while an obsolete service still writes to one of r's mounts, as after renaming a service.
+func gateNoOldMountWriter(s *State, r Instance) string {
 	if s.Version < VolumesVersion || r.Phase == Sleeping || !r.WritesAlone() {
 		return ""
 	}

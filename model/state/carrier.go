@@ -6,37 +6,37 @@ import (
 	"slices"
 )
 
-// A carrier is a server whose own state contains the states of other services, such as its databases. Those keep their
-// custody, for their snapshots and timelines. But it follows the carrier's to another node, and nothing is saved or restored
-// for that. A state that enters or leaves a carrier moves through a final snapshot, even on the same node.
+// A carrier is a server whose data contains the data of other services, such as its databases. Each carried service has its own custody (ownership)
+// record, for its snapshots and timelines. That record follows the carrier to another node, without a snapshot or restore. Data that enters or leaves
+// a carrier moves through a final snapshot, even on the same node.
 
-// movesAway reports whether the data of r must be saved and restored to reach its successor.
-func movesAway(r, successor *InstanceSpec) bool {
+// needsDataTransfer reports whether the data of r must be saved and restored to reach the instance that replaces r.
+func needsDataTransfer(r, successor *InstanceSpec) bool {
 	return successor.Carrier != r.Carrier || r.Carrier == "" && successor.Node != r.Node
 }
 
-// IsWith reports whether the custody is where r has its data.
+// IsWith reports whether the data is on r's node and in r's carrier (hosting server), so that r can use it where it is.
 func (c Custody) IsWith(r InstanceSpec) bool { return c.Node == r.Node && c.Carrier == r.Carrier }
 
-// CameFrom reports whether the state is moving, and r would find the same data without a restore.
+// CameFrom reports whether the data is being moved away from r's node and carrier, so that r could use the old copy without a restore.
 func (c Custody) CameFrom(r InstanceSpec) bool { return c.From == r.Node && c.Carrier == r.Carrier }
 
-// DataKey returns the key of the custody whose data hold r's state: its carrier's, or else its own.
+// DataKey returns the key in State.Custody under which r's data is physically stored: the key of its carrier (hosting server), or else its own.
 func (r InstanceSpec) DataKey() string { return cmp.Or(r.Carrier, r.CustodyKey()) }
 
-// IsReplicable reports whether those data are a server's that can have replicas.
+// IsReplicable reports whether r is a server that can have replicas, or keeps its data in such a server.
 func (r InstanceSpec) IsReplicable() bool { return r.Replicates || r.Server() != "" }
 
-// CarrierIsWith reports whether r has a carrier whose custody is on r's node. A failover takes it away.
+// CarrierIsWith reports whether r's node owns the data of r's carrier (hosting server). After a failover, another node owns that data.
 func (s *State) CarrierIsWith(r InstanceSpec) bool { return s.Custody.At(r.Carrier).Node == r.Node }
 
-// RunsServer reports whether r runs the server with that custody key, or is about to.
+// RunsServer reports whether r runs, or is about to run, the replicated server whose key in State.Custody is component.
 func (r Instance) RunsServer(component string) bool {
 	isServer := r.Replicates && r.CustodyKey() == component && !r.IsSaver()
 	return isServer && (r.Phase.Alive() || !r.Obsolete && r.Halted == "")
 }
 
-// Carried returns the keys of the custodies whose data are in a carrier.
+// Carried returns the State.Custody keys of the databases and volumes that are stored inside the given carrier (hosting server).
 func (s *State) Carried(carrier string) (components []string) {
 	system, _, _ := SplitCustodyKey(carrier)
 	for key, c := range s.Custody.Refs(system + "/") {
@@ -47,8 +47,8 @@ func (s *State) Carried(carrier string) (components []string) {
 	return components
 }
 
-// carrierActive holds unless r's data are in a carrier that is not active on r's node.
-func carrierActive(s *State, r Instance) string {
+// gateCarrierActive blocks the start of r until the server that hosts r's data is active on r's node.
+func gateCarrierActive(s *State, r Instance) string {
 	if r.Carrier == "" {
 		return ""
 	}
@@ -60,26 +60,26 @@ func carrierActive(s *State, r Instance) string {
 	return ""
 }
 
-// carry brings the custodies of carried states to the node of their carrier.
-func (t *tx) carry(carrier, node string) {
+// moveCarriedCustodies makes node the owner of all databases and volumes inside a server, after the server itself has moved there.
+func (t *tx) moveCarriedCustodies(carrier, node string) {
 	for _, component := range t.s.Carried(carrier) {
 		held := t.s.Custody.At(component)
 		switch old := cmp.Or(held.Node, held.From); old {
 		case node:
 			continue
 		case held.Node:
-			t.revoke(old, LeaseKeyOf(component))
+			t.revokeLeases(old, LeaseKeyOf(component))
 			held.Node, held.Epoch, held.Pinned = node, t.index, ""
 		default:
 			held.From = node
 		}
 		putCustody(t.s, component, held)
-		t.arrived(component, node)
+		t.handleCustodyArrival(component, node)
 	}
 }
 
-// arrived follows a custody that has come to a node without a final snapshot. A save that was due on the old node is due there.
-func (t *tx) arrived(component, node string) {
+// handleCustodyArrival updates a service's instances after its data changed nodes without a final snapshot. A pending save moves to the new node.
+func (t *tx) handleCustodyArrival(component, node string) {
 	system, service, _ := SplitCustodyKey(component)
 	t.sweep(t.s.ServiceInstances(system, service))
 	g, _ := t.s.Generation(system, t.s.Systems.At(system).Generation)
@@ -90,8 +90,8 @@ func (t *tx) arrived(component, node string) {
 	}
 }
 
-// dropCarried ends the custodies in a carrier that was deleted. If it was lost with its node, they pass to their own snapshots.
-func (t *tx) dropCarried(carrier string) {
+// dropCarriedCustodies deletes the ownership records of the data inside a deleted server. Data lost with its node falls back to its own snapshots.
+func (t *tx) dropCarriedCustodies(carrier string) {
 	for _, component := range t.s.Carried(carrier) {
 		held := t.s.Custody.At(component)
 		if t.s.Nodes.Has(held.Node) || held.Node == "" && held.Snapshot == "" {
@@ -101,7 +101,7 @@ func (t *tx) dropCarried(carrier string) {
 		held.Carrier, held.From = "", ""
 		putCustody(t.s, component, held)
 		if held.Node != "" {
-			t.inherit(Node{ID: held.Node}, t.s.Removed.At(held.Node).At)
+			t.reassignDataOfRemovedNode(Node{ID: held.Node}, t.s.Removed.At(held.Node).At)
 		}
 	}
 }

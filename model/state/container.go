@@ -3,58 +3,58 @@ package state
 // ContainerVersion is the first version in which a service may be a container.
 const ContainerVersion = 9
 
-// NodePathsVersion is the first version in which paths of a node hold their services, and in which containers have
-// NodeOwners, LocalTime, and Network.Shared, Internal and Publish.
+// NodePathsVersion is the first State version in which mounting a host path pins a service to its node. It also adds Container.NodeOwners,
+// Container.LocalTime, and Network.Shared, Internal and Publish.
 const NodePathsVersion = 15
 
-// AttrRuntime names the OCI runtime with which a node runs containers, or is absent. Like AttrNetwork, it is hidden from models.
+// AttrRuntime is the node attribute that names the node's OCI runtime, if it has one. Like AttrNetwork, it is hidden from models.
 const AttrRuntime = "isonomia_runtime"
 
-// RunsContainers reports whether the node announces a runtime.
+// RunsContainers reports whether the node has announced an OCI runtime, and so can run containers.
 func (n Node) RunsContainers() bool { return n.Attributes[AttrRuntime] != "" }
 
 // AllCapabilities stands for every capability in the lists of a Container.
 const AllCapabilities = "ALL"
 
-// HostGateway stands for the address at which a container reaches its node.
+// HostGateway is a placeholder for the IP address at which a container reaches its node.
 const HostGateway = "host-gateway"
 
-// Container has the attributes of a service with isolation = "container". Lists have one item on each line, so that Launch is comparable.
+// Container has the settings of a service with isolation = "container". Lists are newline-separated strings, so that Launch can be compared with ==.
 type Container struct {
 	Enabled bool `cbor:"1,keyasint,omitempty" json:"enabled,omitempty"`
-	// User is "USER" or "USER:GROUP", as numbers or as names in the image; "" = the image's user.
+	// User is "USER" or "USER:GROUP", as numbers or as names in the image. If empty, the image's user applies.
 	User string `cbor:"2,keyasint,omitempty" json:"user,omitempty"`
-	// Groups lists more groups of that user.
+	// Groups lists the supplementary groups of User.
 	Groups string `cbor:"3,keyasint,omitempty" json:"groups,omitempty"`
-	// Hostname is its host name; "" = the service's name.
+	// Hostname is the container's host name. It defaults to the service's name.
 	Hostname string `cbor:"4,keyasint,omitempty" json:"hostname,omitempty"`
-	// Init runs the program below a process 1 that forwards signals and reaps orphans.
+	// Init runs the program under an init process (PID 1) that forwards signals and reaps orphans.
 	Init     bool `cbor:"5,keyasint,omitempty" json:"init,omitempty"`
 	ReadOnly bool `cbor:"6,keyasint,omitempty" json:"read_only,omitempty"`
 	TTY      bool `cbor:"7,keyasint,omitempty" json:"tty,omitempty"`
-	// Tmpfs lists file systems in memory: "/run", "/tmp:size=64m,exec".
+	// Tmpfs lists the tmpfs mounts, such as "/run" or "/tmp:size=64m,exec".
 	Tmpfs string `cbor:"8,keyasint,omitempty" json:"tmpfs,omitempty"`
-	// ShmSize is the size of /dev/shm in bytes; 0 = 64 MiB.
+	// ShmSize is the size of /dev/shm in bytes. Zero means 64 MiB.
 	ShmSize int64 `cbor:"9,keyasint,omitempty" json:"shm_size,omitempty"`
-	// MemoryLimit, in bytes, and CoresLimit, in thousandths, replace the limits that follow from Needs. They reserve nothing.
+	// MemoryLimit (bytes) and CoresLimit (thousandths of a core) override the limits derived from Needs. They reserve no resources.
 	MemoryLimit int64 `cbor:"22,keyasint,omitempty" json:"memory_limit,omitempty"`
 	CoresLimit  int64 `cbor:"21,keyasint,omitempty" json:"cores_limit,omitempty"`
 	// Sysctls lists settings of the kernel: "net.core.somaxconn=1024".
 	Sysctls string `cbor:"10,keyasint,omitempty" json:"sysctls,omitempty"`
 	// Ulimits lists soft and hard limits: "nofile 1024 4096". -1 is unlimited.
 	Ulimits string `cbor:"11,keyasint,omitempty" json:"ulimits,omitempty"`
-	// Capabilities lists those that it has beside the default ones. They count only inside its user namespace.
+	// Capabilities lists the Linux capabilities added to the default set. They apply only inside the container's user namespace.
 	Capabilities     string `cbor:"12,keyasint,omitempty" json:"capabilities,omitempty"`
 	DropCapabilities string `cbor:"13,keyasint,omitempty" json:"drop_capabilities,omitempty"`
 	NoNewPrivileges  bool   `cbor:"14,keyasint,omitempty" json:"no_new_privileges,omitempty"`
-	// ExtraHosts lists entries of its /etc/hosts: "10.0.0.7 legacy". The address may be HostGateway.
+	// ExtraHosts lists extra entries for the container's /etc/hosts, such as "10.0.0.7 legacy". The address may be HostGateway.
 	ExtraHosts string `cbor:"20,keyasint,omitempty" json:"extra_hosts,omitempty"`
-	// NodeOwners lists the paths of Launch.Mounts in which its user ids are the machine's own. Since Version 15.
+	// NodeOwners lists the paths of Launch.Mounts in which the container's user ids equal the host's, without remapping. Since Version 15.
 	NodeOwners string `cbor:"23,keyasint,omitempty" json:"node_owners,omitempty"`
-	// LocalTime gives it the time zone of its node. Since Version 15.
+	// LocalTime gives the container the time zone of its node. Since Version 15.
 	LocalTime bool `cbor:"24,keyasint,omitempty" json:"local_time,omitempty"`
-	// Layer names its writable layer: instances with the same name are one container that was restarted. It is "" for a container
-	// that was deployed before Version 24, which has no /.dockerenv and loses its files at each restart.
+	// Layer names the container's writable layer. Instances with the same Layer are restarts of one container. It is empty for a container deployed
+	// before Version 24, which has no /.dockerenv and loses its files at each restart.
 	Layer string `cbor:"50,keyasint,omitempty" json:"layer,omitempty"`
 
 	// The next six fields exist since SidecarVersion.
@@ -67,14 +67,13 @@ type Container struct {
 	NoSeccomp bool `cbor:"57,keyasint,omitempty" json:"no_seccomp,omitempty"`
 	// HostNetwork leaves the container in the network namespace of its node.
 	HostNetwork bool `cbor:"58,keyasint,omitempty" json:"host_network,omitempty"`
-	// NetworkOf names the service in whose user and network namespaces the container runs. That service is the network's owner,
-	// and this container is its neighbour.
+	// NetworkOf names the service whose user and network namespaces this container joins. That is the owner, and this is its neighbour.
 	NetworkOf string `cbor:"59,keyasint,omitempty" json:"network_of,omitempty"`
-	// HasNeighbours says that the NetworkOf of another service names this one.
+	// HasNeighbours is set if another container joins this container's network namespace through NetworkOf.
 	HasNeighbours bool `cbor:"60,keyasint,omitempty" json:"has_neighbours,omitempty"`
 }
 
-// HasGateway reports whether the service is a container whose connections pass a gateway of the keeper.
+// HasGateway reports whether the service is a container whose connections go through a network gateway in the keeper (process supervisor).
 func (c Container) HasGateway() bool { return c.Enabled && !c.HostNetwork }
 
 // SharesNetwork reports whether the programs of other services, or of the node, listen in the container's network namespace.

@@ -1,35 +1,35 @@
 package state
 
-// Contents says which carried states are in a snapshot of their carrier. Since Version 11.
+// Contents records which databases or volumes are included in a snapshot of their carrier (hosting server). Since Version 11.
 type Contents struct {
-	// AsOf is a log index; 0: nothing is recorded. The proposer of a chain gives that of a State which it read before it cut
-	// the WAL. A database that arrived later may be in the chain only in part.
+	// AsOf is the log index that Contents describes, or 0 if nothing is recorded. For a WAL archive, it is the index of a State that the proposer
+	// read before it switched WAL segments. A database that arrived later may be only partly in the archive.
 	AsOf uint64 `cbor:"1,keyasint,omitempty"`
-	// Carried has, by component, the last generation of its own snapshots that this one supersedes. Apply fills it in.
+	// Carried maps each included component to the newest generation of its own snapshots that this snapshot supersedes. Apply fills it in.
 	Carried map[string]uint64 `cbor:"2,keyasint,omitempty"`
 }
 
-// IsZero lets an empty map be encoded like none.
+// IsZero reports whether c is empty, so that an empty map and a nil map have the same encoding.
 func (c Contents) IsZero() bool { return c.AsOf == 0 && len(c.Carried) == 0 }
 
-// Supersedes reports whether a carrier's snapshot has the data of a carried state's snapshot, or newer ones.
+// Supersedes reports whether s, a snapshot of a whole server, has the same or newer data than dump, a snapshot of one of its databases.
 func (s Snapshot) Supersedes(dump Snapshot) bool {
-	if s.Contents.AsOf == 0 { // older records have only their clocks
+	if s.Contents.AsOf == 0 { // old records have no AsOf, so compare timestamps
 		return !dump.At.After(s.At)
 	}
 	return dump.Generation <= s.Contents.Carried[dump.CustodyKey()]
 }
 
-// contentsOf returns the contents of a snapshot that enters the catalogue. Unless it is a chain, its server does not run, and so
-// has all that State says.
-func contentsOf(s *State, snap Snapshot) (c Contents) {
+// computeSnapshotContents returns Snapshot.Contents for a new snapshot. Except for a WAL archive, the server was stopped, so the snapshot includes
+// every database that State lists.
+func computeSnapshotContents(s *State, snap Snapshot) (c Contents) {
 	carrier := snap.CustodyKey()
 	if s.Version < ContentsVersion || !snap.Kind().ServesTakeOver() {
 		return c
 	}
 	carried := s.Carried(carrier)
 	switch {
-	case s.Custody.At(carrier).IsRecovered(): // State may not have all its databases yet
+	case s.Custody.At(carrier).IsRecovered(): // State may not list all databases of a recovered server yet
 	case snap.IsChain():
 		c.AsOf = snap.Contents.AsOf
 	case len(carried) > 0 || s.Replication.Has(carrier):

@@ -4,14 +4,14 @@ import (
 	"fmt"
 )
 
-// The data of a shared volume are in one component: the volume's own, or that of an image with replicas, which stands in for
-// the volume. A deploy or a rollback from one to the other is a conversion. The new instance copies the stopped data on their
-// node, and the report that makes it active ends the former custody. So there is never a second copy that could be started.
+// A shared volume's data belongs to one component: the volume itself, or a replicated database container that takes the volume's place. A deploy or
+// rollback from one form to the other is called a conversion. The new instance copies the stopped data on the same node, and the report that makes it
+// active deletes the old custody (ownership) record. So there is never a second copy that could be started.
 
-// IsImageServer reports whether the instance is a server with replicas whose programs are in an image.
+// IsImageServer reports whether the instance is a replicated database server that runs from a container image.
 func (r InstanceSpec) IsImageServer() bool { return r.Replicates && r.Spec.Launch.Image }
 
-// DataVolume returns the shared volume that the instance is, or stands in for; "" if there is none.
+// DataVolume returns the name of the shared volume that the instance is, or whose data it manages as a database server. It returns "" otherwise.
 func (r InstanceSpec) DataVolume() string {
 	if r.Container == volumeContainer {
 		return r.Service
@@ -22,7 +22,7 @@ func (r InstanceSpec) DataVolume() string {
 	return ""
 }
 
-// FirstShared returns the first shared volume in the list; "" if there is none.
+// FirstShared returns the name of the first shared volume among the mounts, or "" if there is none.
 func (b Binds) FirstShared() string {
 	for _, bind := range b.List() {
 		if bind.Shared != "" {
@@ -32,8 +32,7 @@ func (b Binds) FirstShared() string {
 	return ""
 }
 
-// VolumeHolders returns the components with a custody for the data of a shared volume. There are two only while an import
-// replaces data that were kept.
+// VolumeHolders returns the State.Custody keys that own a shared volume's data. There are two only while an import replaces retained data.
 func (s *State) VolumeHolders(system, volume string) (components []string) {
 	if volume == "" {
 		return nil
@@ -49,7 +48,7 @@ func (s *State) VolumeHolders(system, volume string) (components []string) {
 	return components
 }
 
-// ConvertsFrom returns the component that has the data with which another one is to begin; "" if there is none.
+// ConvertsFrom returns the component whose data a new component must copy to take over a shared volume, or "" if there is nothing to copy.
 func (s *State) ConvertsFrom(component, volume string) string {
 	system, _, _ := SplitCustodyKey(component)
 	if holders := s.VolumeHolders(system, volume); len(holders) > 0 && !s.Custody.Has(component) {
@@ -58,12 +57,12 @@ func (s *State) ConvertsFrom(component, volume string) string {
 	return ""
 }
 
-// ConversionSource is ConvertsFrom for an instance.
+// ConversionSource returns the component whose data the new instance r must copy at its first start, or "". See ConvertsFrom.
 func (s *State) ConversionSource(r InstanceSpec) string {
 	return s.ConvertsFrom(r.CustodyKey(), r.DataVolume())
 }
 
-// AwaitsConversion reports whether a component's data may yet be converted, so that they are no garbage.
+// AwaitsConversion reports whether a new instance has yet to copy the component's data, which therefore must not be garbage-collected.
 func (s *State) AwaitsConversion(component string) bool {
 	system, _, _ := SplitCustodyKey(component)
 	for r := range s.SystemRefs(system) {
@@ -74,13 +73,13 @@ func (s *State) AwaitsConversion(component string) bool {
 	return false
 }
 
-// AwaitsRecovery reports whether the snapshot was copied from a server to a volume, which cannot load it in that form.
+// AwaitsRecovery reports whether the snapshot is in a database server's format but belongs to a plain volume, which cannot load that format.
 func (s Snapshot) AwaitsRecovery() bool {
 	return s.Container == volumeContainer && s.Type == imageServerContainer
 }
 
-// convertible holds unless r begins with the data of another component, and those are elsewhere.
-func convertible(s *State, r Instance) string {
+// gateConversionSourceReady blocks the start of r if it must copy another component's data, and that data is not ready on r's node.
+func gateConversionSourceReady(s *State, r Instance) string {
 	source := s.ConversionSource(r.InstanceSpec)
 	if source == "" {
 		return ""
@@ -92,19 +91,19 @@ func convertible(s *State, r Instance) string {
 	return ""
 }
 
-// endConversion leaves r, which has become active, the only holder of its volume. The others' files are garbage from now on.
+// endConversion makes the newly active r the only owner of its volume's data. The files of the previous owners may now be garbage-collected.
 func endConversion(s *State, r InstanceSpec) {
 	for _, component := range s.VolumeHolders(r.System, r.DataVolume()) {
 		if component != r.CustodyKey() {
-			labelSnapshots(s, component+"/")
+			backfillSnapshotVolumes(s, component+"/")
 			dropCustody(s, component)
 			s.Drills = s.Drills.Delete(component)
 		}
 	}
 }
 
-// noRivalHolder holds unless another component for r's volume is alive. One of the two would copy what the other changes.
-func noRivalHolder(s *State, r Instance) string {
+// gateNoOtherVolumeOwner blocks the start of r while another component runs on the same volume, since one would copy data that the other is changing.
+func gateNoOtherVolumeOwner(s *State, r Instance) string {
 	volume := r.DataVolume()
 	if s.Version < ImageServerVersion || volume == "" {
 		return ""

@@ -6,48 +6,47 @@ import (
 	"time"
 )
 
-// Whatever chooses or gives up data reads them as one list, through Best and LostWithout. Apply does too, so both are part of
-// the log format.
+// All code that chooses or discards a copy of a service's data uses Best and LostWithout. Apply does too, so both are part of the log format.
 
-// CopyKind is the form in which a copy has its data.
+// CopyKind is the form in which a copy of a service's data is stored, such as a replica or a snapshot.
 type CopyKind string
 
 // Kinds of copy.
 const (
-	CopyLive     CopyKind = "live"     // the files in custody
-	CopyReplica  CopyKind = "replica"  // the files of a standby
-	CopyOld      CopyKind = "old"      // the files that a move or a take-over has left behind
-	CopySnapshot CopyKind = "snapshot" // in a node's store, or evicted to a remote
-	CopyBackup   CopyKind = "backup"   // a snapshot that a remote has as part of a backup
+	CopyLive     CopyKind = "live"     // the live files, on the node that owns the data
+	CopyReplica  CopyKind = "replica"  // the files of a replica
+	CopyOld      CopyKind = "old"      // the files left on the old node after a move or a failover
+	CopySnapshot CopyKind = "snapshot" // a snapshot in a node's store, or evicted to a backup remote
+	CopyBackup   CopyKind = "backup"   // a snapshot that is part of a backup on a remote
 )
 
-// Copy is one place that has a component's data of one time.
+// Copy describes one copy of a volume or database: where it is stored, in which form, and how old its data is.
 type Copy struct {
 	Kind      CopyKind
 	Component string
-	// One of Node and Remote is set.
+	// Exactly one of Node and Remote is set.
 	Node, Remote string
 	InReach      bool
-	// At is the time of its data; zero if they are the present ones, or it is not known.
+	// At is the time at which the data was copied. It is zero if the data is current, or the time is unknown.
 	At      time.Time
 	Replica Replica
-	// Snapshot is never nil, and must not be changed. If Unlisted, it has little more than its number.
+	// Snapshot is never nil, and must not be modified. If Unlisted is set, only its key, id and time are filled in.
 	Snapshot *Snapshot
-	// Unlisted says that the catalogue has dropped this snapshot of a backup. It loads only by a restore from that backup.
+	// Unlisted marks a backed-up snapshot that State no longer lists. It can be loaded only by restoring from that backup.
 	Unlisted bool
-	// Wanted says that a restore is about to load it.
+	// Wanted marks the snapshot that a pending restore is about to load.
 	Wanted bool
 
-	// equals is the key of the snapshot with the same data; "" if none is known to have them.
-	equals string
+	// sameDataKey is the key of a snapshot with the same data as this copy. It is empty if no such snapshot is known.
+	sameDataKey string
 }
 
 // Copies is a list of copies. Within a component, newer data come first.
 type Copies []Copy
 
-// Copies returns all copies of a component that members and remotes are known to have.
+// Copies returns all known copies of a component's data, on the cluster's nodes and on backup remotes.
 func (s *State) Copies(component string) Copies {
-	all := slices.Concat(s.filesOf(component), s.storedCopies(component))
+	all := slices.Concat(s.nonSnapshotCopies(component), s.snapshotCopies(component))
 	all = slices.DeleteFunc(all, func(x Copy) bool { return x.Remote == "" && !s.Nodes.Has(x.Node) })
 	none := &Snapshot{}
 	for i := range all {
@@ -59,7 +58,7 @@ func (s *State) Copies(component string) Copies {
 	return all
 }
 
-// AllCopies returns the copies of all components whose key has a prefix.
+// AllCopies returns the copies of all components whose key starts with prefix.
 func (s *State) AllCopies(prefix string) (all Copies) {
 	components := map[string]bool{}
 	for component := range s.Custody.Refs(prefix) {
@@ -77,17 +76,17 @@ func (s *State) AllCopies(prefix string) (all Copies) {
 	return all
 }
 
-// filesOf returns the copies that are no snapshots.
-func (s *State) filesOf(component string) Copies {
+// nonSnapshotCopies returns a component's live files, its replicas, and the old files that moves and failovers left behind.
+func (s *State) nonSnapshotCopies(component string) Copies {
 	held := s.Custody.At(component)
-	all := Copies{{Kind: CopyLive, Node: held.Node, equals: s.Nodes.At(held.Node).Saved[component]}}
+	all := Copies{{Kind: CopyLive, Node: held.Node, sameDataKey: s.Nodes.At(held.Node).Saved[component]}}
 
 	replicas := slices.Clone(s.Replication.At(component).Replicas)
 	if IsMirror(held.Carrier) && held.Node != "" {
 		replicas = slices.Clone(s.Replication.At(held.Carrier).Replicas)
 	}
 	slices.SortStableFunc(replicas, func(a, b Replica) int {
-		return cmp.Or(falseFirst(a.Unproven, b.Unproven), falseFirst(s.Nodes.At(a.Node).Down, s.Nodes.At(b.Node).Down))
+		return cmp.Or(compareFalseFirst(a.Unproven, b.Unproven), compareFalseFirst(s.Nodes.At(a.Node).Down, s.Nodes.At(b.Node).Down))
 	})
 	for _, x := range replicas {
 		if s.IsMember(x.Node) {
@@ -97,7 +96,7 @@ func (s *State) filesOf(component string) Copies {
 
 	if held.From != "" {
 		final, _ := s.SnapshotByID(component, held.Snapshot)
-		all = append(all, Copy{Kind: CopyOld, Node: held.From, At: final.At, equals: final.Key()})
+		all = append(all, Copy{Kind: CopyOld, Node: held.From, At: final.At, sameDataKey: final.Key()})
 	}
 	for _, loss := range s.LossesOf(component) {
 		if loss.AwaitsCopy() {
@@ -110,7 +109,7 @@ func (s *State) filesOf(component string) Copies {
 	return all
 }
 
-func falseFirst(a, b bool) int {
+func compareFalseFirst(a, b bool) int {
 	switch {
 	case a == b:
 		return 0
@@ -120,8 +119,8 @@ func falseFirst(a, b bool) int {
 	return 1
 }
 
-// storedCopies returns a copy for each place that has a snapshot.
-func (s *State) storedCopies(component string) (all Copies) {
+// snapshotCopies returns one Copy for each node or backup remote that stores each snapshot of a component.
+func (s *State) snapshotCopies(component string) (all Copies) {
 	wanted := s.Custody.At(component).Wanted
 	add := func(x Copy) {
 		x.At = x.Snapshot.At
@@ -130,14 +129,14 @@ func (s *State) storedCopies(component string) (all Copies) {
 	}
 	for key, snap := range s.Snapshots.Refs(component + "/") {
 		for _, node := range snap.Holders {
-			add(Copy{Kind: CopySnapshot, Node: node, Snapshot: snap, equals: key})
+			add(Copy{Kind: CopySnapshot, Node: node, Snapshot: snap, sameDataKey: key})
 		}
 		if snap.Remote != "" {
-			add(Copy{Kind: CopySnapshot, Remote: snap.Remote, Snapshot: snap, equals: key})
+			add(Copy{Kind: CopySnapshot, Remote: snap.Remote, Snapshot: snap, sameDataKey: key})
 		}
 	}
 	for remote := range s.Remotes.Refs("") {
-		for _, x := range s.backupsOn(remote, component) {
+		for _, x := range s.backupCopiesOnRemote(remote, component) {
 			add(x)
 		}
 	}
@@ -145,13 +144,13 @@ func (s *State) storedCopies(component string) (all Copies) {
 	return all
 }
 
-// backupsOn returns what the newest backup on a remote has of a component, but for the snapshots that were evicted there.
-func (s *State) backupsOn(remote, component string) (all Copies) {
+// backupCopiesOnRemote returns a component's snapshots in the newest backup on a remote, except those that were evicted to that remote.
+func (s *State) backupCopiesOnRemote(remote, component string) (all Copies) {
 	have := s.Offsite.At(OffsiteKey(remote, component))
 	if have.Generation == 0 || s.Version < CopiesVersion {
 		return nil
 	}
-	// Behind an import or a bad snapshot, a backup has the next best.
+	// If the newest snapshot is an import or is damaged, the backup also contains the next best snapshot.
 	own, _ := s.NewestOwn(component, func(x Snapshot) bool { return x.Generation <= have.Generation && !x.Bad() })
 	system, service, container := SplitCustodyKey(component)
 	knowsNewest := s.Snapshots.At(SnapshotKey(system, service, container, have.Generation)).ID == have.ID
@@ -159,84 +158,84 @@ func (s *State) backupsOn(remote, component string) (all Copies) {
 	for key, snap := range s.Snapshots.Refs(component + "/") {
 		isNextBest := knowsNewest && snap.Generation == own.Generation
 		isThere := snap.ID == have.ID || snap.Generation == have.Verified || isNextBest
-		if !isThere || !snap.Encrypted { // nodes read only encrypted ones from a remote
+		if !isThere || !snap.Encrypted { // nodes read only encrypted snapshots from a remote
 			continue
 		}
 		listed = listed || snap.ID == have.ID
 		if snap.Remote != remote {
-			all = append(all, Copy{Kind: CopyBackup, Remote: remote, Snapshot: snap, equals: key})
+			all = append(all, Copy{Kind: CopyBackup, Remote: remote, Snapshot: snap, sameDataKey: key})
 		}
 	}
 	if listed {
 		return all
 	}
 	snap := &Snapshot{System: system, Service: service, Container: container, Generation: have.Generation, ID: have.ID, At: have.Taken}
-	return append(all, Copy{Kind: CopyBackup, Remote: remote, Snapshot: snap, Unlisted: true, equals: snap.Key()})
+	return append(all, Copy{Kind: CopyBackup, Remote: remote, Snapshot: snap, Unlisted: true, sameDataKey: snap.Key()})
 }
 
-// IsReplica reports whether the copy is a standby's.
+// IsReplica reports whether the copy is a replica.
 func (x Copy) IsReplica() bool { return x.Kind == CopyReplica }
 
-// IsStored reports whether the copy is a snapshot of the catalogue, wherever it lies.
+// IsStored reports whether the copy is a snapshot that State lists, whether on a node or on a backup remote.
 func (x Copy) IsStored() bool { return (x.Kind == CopySnapshot || x.Kind == CopyBackup) && !x.Unlisted }
 
 // Loads reports whether the copy is a snapshot that could be loaded now, as far as is known.
 func (x Copy) Loads() bool { return x.IsStored() && x.InReach && (x.Wanted || !x.Snapshot.Bad()) }
 
-// isPresent reports whether the copy has every acknowledged write.
-func (x Copy) isPresent() bool { return x.Kind == CopyLive || x.Replica.HasAll() }
+// hasAllWrites reports whether the copy has every acknowledged write.
+func (x Copy) hasAllWrites() bool { return x.Kind == CopyLive || x.Replica.HasAll() }
 
-// merit orders the copies from which a service can go on, the best first.
-type merit int
+// copyRank orders the copies from which a service can resume. A lower rank is better.
+type copyRank int
 
 const (
-	meritFiles  merit = 0
-	meritWanted merit = 1
-	meritOwn    merit = 2
-	meritBad    merit = 3
-	meritNone   merit = 4 // only a person may choose it
+	rankLiveFiles       copyRank = 0
+	rankPendingRestore  copyRank = 1
+	rankRegularSnapshot copyRank = 2
+	rankDamagedSnapshot copyRank = 3
+	rankManualOnly      copyRank = 4 // never chosen automatically, only by a user
 )
 
-func (x Copy) merit() merit {
+func (x Copy) rank() copyRank {
 	switch {
-	case x.isPresent() || x.Replica.Unproven:
-		return meritFiles
+	case x.hasAllWrites() || x.Replica.Unproven:
+		return rankLiveFiles
 	case x.Wanted:
-		return meritWanted
+		return rankPendingRestore
 	case x.Unlisted:
-		return meritOwn
+		return rankRegularSnapshot
 	case !x.Snapshot.Kind().ServesTakeOver():
-		return meritNone
+		return rankManualOnly
 	case x.Snapshot.Bad():
-		return meritBad
+		return rankDamagedSnapshot
 	}
-	return meritOwn
+	return rankRegularSnapshot
 }
 
-// Best returns the copy from which a service goes on, of those that such accepts: the live one, a replica, the snapshot that a
-// restore wants, the newest own snapshot, and last one that is bad.
+// Best returns the best copy to resume a service from, among those that the predicate accepts. It prefers the live files, then a replica, the
+// snapshot of a pending restore, the newest regular snapshot, and last a damaged snapshot.
 func (all Copies) Best(such func(Copy) bool) (best Copy, ok bool) {
 	best.Snapshot = &Snapshot{}
 	for _, x := range all {
-		if x.merit() < best.merit() && such(x) {
+		if x.rank() < best.rank() && such(x) {
 			best = x
 		}
 	}
 	return best, best.Kind != ""
 }
 
-// LostWithout returns those of the copies that go whose data no other copy within reach has. What is not known to be elsewhere
-// counts as lost, and so does each snapshot of the history.
+// LostWithout returns the copies whose data would be lost if all copies matching goes were deleted. Data counts as lost unless another reachable copy
+// is known to have it. Each old snapshot counts separately.
 func (all Copies) LostWithout(goes func(Copy) bool) (lost Copies) {
-	present := map[string]bool{} // by component
-	stored := map[string]bool{}  // by the key of a snapshot
+	present := map[string]bool{} // components that keep a fully current copy
+	stored := map[string]bool{}  // keys of the snapshots that keep a reachable copy
 	for _, x := range all {
 		switch {
 		case !x.InReach || goes(x):
-		case x.isPresent():
+		case x.hasAllWrites():
 			present[x.Component] = true
 		case x.Snapshot.ID != "":
-			stored[x.equals] = true
+			stored[x.sameDataKey] = true
 		}
 	}
 	for _, x := range all {
@@ -244,38 +243,37 @@ func (all Copies) LostWithout(goes func(Copy) bool) (lost Copies) {
 		if followsPresent && present[x.Component] {
 			continue
 		}
-		if goes(x) && !stored[x.equals] {
+		if goes(x) && !stored[x.sameDataKey] {
 			lost = append(lost, x)
 		}
 	}
 	return lost
 }
 
-// Where returns the copies that such accepts.
+// Where returns the copies that match the predicate.
 func (all Copies) Where(such func(Copy) bool) Copies {
 	return slices.DeleteFunc(slices.Clone(all), func(x Copy) bool { return !such(x) })
 }
 
-// Reaches reports whether a remote or a live node has the snapshot with an id.
+// Reaches reports whether the snapshot with the given id is available on a backup remote or on a node that is up.
 func (all Copies) Reaches(id string) bool {
 	return slices.ContainsFunc(all, func(x Copy) bool { return x.Kind == CopySnapshot && x.InReach && x.Snapshot.ID == id })
 }
 
-// On accepts the copies on a node.
+// On returns a predicate that matches the copies on the given node.
 func On(node string) func(Copy) bool { return func(x Copy) bool { return x.Node == node } }
 
-// Successor returns the copy from which a component goes on when a node is removed. If that has a former name of the data, or is
-// Unlisted, it takes a restore.
+// Successor returns the copy from which a component resumes if node is removed. Some results need a manual restore: see Copy.NeedsRestore.
 func (s *State) Successor(component, node string) (Copy, bool) {
-	best := s.Copies(component).bestWithout(node)
-	if s.Version < CopiesVersion || best.merit() < meritOwn {
+	best := s.Copies(component).bestExcludingNode(node)
+	if s.Version < CopiesVersion || best.rank() < rankRegularSnapshot {
 		return best, best.Kind != ""
 	}
 	set := s.DataSetOf(component)
 	for _, name := range set.Names {
-		former := s.Copies(name).bestWithout(node)
-		isNewer := best.merit() > meritOwn || former.At.After(best.At)
-		if former.merit() == meritOwn && set.Has(*former.Snapshot) && isNewer {
+		former := s.Copies(name).bestExcludingNode(node)
+		isNewer := best.rank() > rankRegularSnapshot || former.At.After(best.At)
+		if former.rank() == rankRegularSnapshot && set.Has(*former.Snapshot) && isNewer {
 			best = former
 		}
 	}
@@ -285,30 +283,31 @@ func (s *State) Successor(component, node string) (Copy, bool) {
 	return best, best.Kind != ""
 }
 
-// bestWithout returns the best copy on another node or a remote, and within reach if that snapshot is.
-func (all Copies) bestWithout(node string) Copy {
+// bestExcludingNode returns the best copy that is not on node. Among copies of the same snapshot, it prefers a reachable one.
+func (all Copies) bestExcludingNode(node string) Copy {
 	best, _ := all.Best(func(x Copy) bool { return x.Node != node })
-	if near, found := all.Best(func(x Copy) bool { return x.Node != node && x.IsStored() && x.InReach && x.equals == best.equals }); found {
+	if near, found := all.Best(func(x Copy) bool {
+		return x.Node != node && x.IsStored() && x.InReach && x.sameDataKey == best.sameDataKey
+	}); found {
 		return near
 	}
 	return best
 }
 
-// NeedsRestore reports whether a component cannot go on from this result of Successor without a person.
+// NeedsRestore reports whether a user must restore this result of Successor by hand, because it is Unlisted or belongs to a former name of the data.
 func (x Copy) NeedsRestore(component string) bool {
 	hasFormerName := x.Kind != "" && x.Component != component
 	return x.Unlisted || hasFormerName
 }
 
-// Heir returns the replica that gets custody if a person gives up the primary's node: one that has all commits, or else an unproven one, on a
-// node that is up if possible. Its Node is "" if there is none.
+// Heir returns the replica to promote if a user removes the primary's node. It prefers a replica with all commits to an unproven one, and a node that
+// is up. The result's Node is empty if there is no candidate.
 func Heir(s *State, component string) (heir Replica) {
 	best, _ := s.Copies(component).Best(Copy.IsReplica)
 	return best.Replica
 }
 
-// WithBackup returns a snapshot as held by a remote, if only a backup has it within reach. It is then read and kept like an
-// evicted one.
+// WithBackup returns snap with Remote set if its only reachable copy is in a backup. It is then read and retained like an evicted snapshot.
 func (s *State) WithBackup(snap Snapshot) Snapshot {
 	for _, x := range s.Copies(snap.CustodyKey()) {
 		if x.IsStored() && x.InReach && x.Snapshot.Generation == snap.Generation {

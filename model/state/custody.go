@@ -219,7 +219,7 @@ func MustMove(s *State, r InstanceSpec) bool { return MovesTo(s, r) != "" }
 // MovesTo returns the node on which the newest generation has r's service, if the data must move there; else "".
 func MovesTo(s *State, r InstanceSpec) string {
 	for _, o := range s.ServiceInstances(r.System, r.Service) {
-		if succeeds(o, r) && movesAway(&r, &o.InstanceSpec) {
+		if succeeds(o, r) && needsDataTransfer(&r, &o.InstanceSpec) {
 			return o.Node
 		}
 	}
@@ -303,7 +303,7 @@ func savable(s *State, r Instance) string {
 	case r.Phase != Active && r.Phase != Starting && r.Phase != Stopped && r.Phase != Failed && r.Phase != Planned && r.Phase != Prepared && r.Phase != Sleeping:
 		return "it is " + string(r.Phase)
 	}
-	if why := cmp.Or(placeFree(s, r), successorReady(s, r), carrierActive(s, r)); why != "" {
+	if why := cmp.Or(placeFree(s, r), successorReady(s, r), gateCarrierActive(s, r)); why != "" {
 		return why
 	}
 	if why := generationOpened(s, r.System); why != "" {
@@ -354,7 +354,7 @@ func loadable(s *State, r Instance) string {
 	if why := dependenciesActive(s, r); why != "" && r.Guest != "" {
 		return why // its server has to be there first
 	}
-	if why := carrierActive(s, r); why != "" && r.OnMirror() {
+	if why := gateCarrierActive(s, r); why != "" && r.OnMirror() {
 		return why
 	}
 	return cmp.Or(placeFree(s, r), noOtherHolder(s, r))
@@ -378,7 +378,7 @@ func custodyHere(s *State, r Instance) string {
 	c, ok := s.Custody.Get(r.CustodyKey())
 	switch {
 	case !ok:
-		return convertible(s, r)
+		return gateConversionSourceReady(s, r)
 	case s.IsLost(r.CustodyKey()):
 		return "its data were lost with " + s.NodeName(c.LostWith)
 	case Abandoned(s, r.InstanceSpec):

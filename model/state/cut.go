@@ -5,36 +5,36 @@ import (
 	"time"
 )
 
-// Rows name files, so the stores of an application are saved at one moment, and come back from one. Apply reads all of this
-// file, which is therefore part of the log format.
+// Database rows refer to files, so an application's databases and volumes (its stores) are snapshotted at the same moment, and restored from the same
+// moment. Such a snapshot group is called a cut. Apply uses all of this file, which is therefore part of the log format.
 
-// Cut says with which snapshots of other stores a snapshot agrees. Since Version 18.
+// Cut identifies a snapshot group: snapshots of an application's volumes and databases that were taken at the same moment. Since Version 18.
 type Cut struct {
-	// At names the moment, and is equal in all snapshots of it. Unchanged data keep their snapshot, which then belongs to all
-	// cuts from Since until At. Both are zero if the data were only saved alone.
+	// At is the group's time, and is equal in all its snapshots. Unchanged data keeps its snapshot, which then belongs to every group from Since
+	// until At. Both are zero if the snapshot was never part of a group.
 	Since time.Time `cbor:"1,keyasint,omitzero" json:",omitzero"`
 	At    time.Time `cbor:"2,keyasint,omitzero" json:",omitzero"`
-	// Stores are the services that were to be cut at At, sorted. There are none if the data have been saved alone since.
+	// Stores lists, sorted, the services that were to be snapshotted together at At. It is empty if this data has since been snapshotted on its own.
 	Stores []string `cbor:"3,keyasint,omitempty" json:",omitempty"`
-	// Pause is for how long the writers were last paused.
+	// Pause is how long the writing services were paused for the latest snapshot group.
 	Pause time.Duration `cbor:"4,keyasint,omitempty" json:",omitempty"`
-	// Restored says that an earlier snapshot has the same data. So those between the two were given up.
+	// Restored is set if an earlier snapshot has the same data. That implies a restore, which abandoned the snapshots between the two.
 	Restored bool `cbor:"5,keyasint,omitempty" json:",omitempty"`
 }
 
-// IsZero lets an empty list be encoded like none.
+// IsZero reports whether c is empty, so that an empty list and a nil list have the same encoding.
 func (c Cut) IsZero() bool {
 	return c.Since.IsZero() && c.At.IsZero() && len(c.Stores) == 0 && c.Pause == 0 && !c.Restored
 }
 
-// Includes reports whether a snapshot of the same system has the data of this cut's moment.
+// Includes reports whether x, a snapshot of the same system, belongs to this snapshot group.
 func (c Cut) Includes(x Snapshot) bool {
 	spans := !c.At.Before(x.Cut.Since) && !c.At.After(x.Cut.At)
 	return spans && slices.Contains(c.Stores, x.Service)
 }
 
-// keptCut returns what the catalogue stores of the cut of a new snapshot.
-func keptCut(s *State, snap Snapshot) (c Cut) {
+// sanitizeSnapshotGroup returns the Cut to store for a new snapshot, without the proposed values that are invalid or too large.
+func sanitizeSnapshotGroup(s *State, snap Snapshot) (c Cut) {
 	if s.Version < ApplicationVersion {
 		return c
 	}
@@ -50,7 +50,7 @@ func keptCut(s *State, snap Snapshot) (c Cut) {
 	return c
 }
 
-// extendedBy returns the cut of a snapshot whose data were found unchanged by next.
+// extendedBy returns c extended to the later snapshot group next, which found the data unchanged and reuses the snapshot.
 func (c Cut) extendedBy(next Cut) Cut {
 	c.Stores = next.Stores
 	if next.Pause > 0 {
@@ -65,11 +65,11 @@ func (c Cut) extendedBy(next Cut) Cut {
 	return c
 }
 
-// Candidates are the snapshots that one store may get. The first is the one that it would get alone.
+// Candidates lists the snapshots from which one volume or database could be restored. The first is the best if other services are ignored.
 type Candidates []Snapshot
 
-// CandidatesOf returns first, and those of a store's other snapshots that may take its place. They are sound, no restore lies
-// between them and first, and they are older by at most tolerance, unless that is 0.
+// CandidatesOf returns first, followed by the snapshots in all that may replace it. Those are undamaged, not separated from first by a restore, and
+// at most tolerance older. A tolerance of 0 allows any age.
 func CandidatesOf(first Snapshot, all []Snapshot, tolerance time.Duration) Candidates {
 	out := Candidates{first}
 	if !first.Kind().ServesTakeOver() {
@@ -91,8 +91,9 @@ func CandidatesOf(first Snapshot, all []Snapshot, tolerance time.Duration) Candi
 	return out
 }
 
-// OfOneMoment chooses a snapshot for each store of one system, so that as many as possible are of one cut. That cut gave some
-// store its first candidate, so none goes back further than the oldest of those. Stores outside all cuts get their first.
+// OfOneMoment chooses a snapshot for each volume and database of a system, so that as many as possible come from one snapshot group. The group
+// contains some service's first candidate, so no data goes back further than the oldest first candidate. A service outside all groups gets its first
+// candidate.
 func OfOneMoment(stores []Candidates) []Snapshot {
 	chosen := make([]Snapshot, len(stores))
 	for i, candidates := range stores {
@@ -100,7 +101,7 @@ func OfOneMoment(stores []Candidates) []Snapshot {
 	}
 	open := slices.Clone(stores)
 	for {
-		cut, found := widestCut(open)
+		cut, found := largestSnapshotGroup(open)
 		if !found {
 			return chosen
 		}
@@ -113,8 +114,8 @@ func OfOneMoment(stores []Candidates) []Snapshot {
 	}
 }
 
-// widestCut returns the cut of a first candidate that includes the most stores, and of those the newest.
-func widestCut(stores []Candidates) (widest Cut, found bool) {
+// largestSnapshotGroup returns, among the groups of the first candidates, the one that covers the most services. The newest wins a tie.
+func largestSnapshotGroup(stores []Candidates) (widest Cut, found bool) {
 	most := 0
 	for _, own := range stores {
 		if len(own) == 0 || len(own[0].Cut.Stores) == 0 {
@@ -136,8 +137,8 @@ func widestCut(stores []Candidates) (widest Cut, found bool) {
 	return widest, most > 1
 }
 
-// Tolerance returns how far a store may go back after its node's death, to agree with others; 0: any distance. An owner
-// who asks for frequent snapshots must not lose a day because another store has rare ones.
+// Tolerance returns how much older a snapshot may be, after a node failure, to match the snapshots of other services. Zero means no limit. The limit
+// keeps a service with frequent snapshots from losing a day because another service has rare ones.
 func (p StatePolicy) Tolerance() time.Duration {
 	if p.Every == 0 {
 		return 0
@@ -145,19 +146,19 @@ func (p StatePolicy) Tolerance() time.Duration {
 	return 2*p.Every + time.Minute
 }
 
-// InStep returns the copy from which a store goes on without a node, if best is its choice alone. The system's other stores
-// from that node get the same moment, as far as such accepts their copies. Each may ask at its own time.
+// InStep replaces best, the copy from which a service would resume after losing node, with one from the same snapshot group as the system's other
+// data on that node. It considers only copies that the predicate accepts. The services need not fail over at the same time.
 func (s *State) InStep(best Copy, node string, such func(Copy) bool) Copy {
-	if s.Version < ApplicationVersion || !best.IsStored() || best.Wanted || best.Snapshot.IsChain() { // an archive gives up no commits for files
+	if s.Version < ApplicationVersion || !best.IsStored() || best.Wanted || best.Snapshot.IsChain() { // a WAL archive never gives up commits to match the snapshot of a volume
 		return best
 	}
 	own := s.Copies(best.Component).Where(such)
-	stores := []Candidates{s.candidatesAmong(best, own)}
+	stores := []Candidates{s.usableSnapshotCandidates(best, own)}
 	for component := range s.Custody.Refs(best.Snapshot.System + "/") {
 		if component == best.Component {
 			continue
 		}
-		if candidates := s.candidatesWithout(component, node, such); len(candidates) > 0 {
+		if candidates := s.failoverCandidates(component, node, such); len(candidates) > 0 {
 			stores = append(stores, candidates)
 		}
 	}
@@ -168,8 +169,8 @@ func (s *State) InStep(best Copy, node string, such func(Copy) bool) Copy {
 	return best
 }
 
-// candidatesWithout returns the snapshots from which a component could go on without a node, or the one from which it has.
-func (s *State) candidatesWithout(component, node string, such func(Copy) bool) Candidates {
+// failoverCandidates returns the snapshots from which a component could resume without node, or the snapshot from which it already has resumed.
+func (s *State) failoverCandidates(component, node string, such func(Copy) bool) Candidates {
 	if loss, hasLeft := s.AwaitedLoss(component, node); hasLeft {
 		base, kept := s.NewestOwn(component, func(x Snapshot) bool {
 			return x.ID == loss.Base && x.Timeline != s.Custody.At(component).Timeline
@@ -187,10 +188,10 @@ func (s *State) candidatesWithout(component, node string, such func(Copy) bool) 
 	if !found || best.Wanted || best.Snapshot.IsChain() {
 		return nil
 	}
-	return s.candidatesAmong(best, usable)
+	return s.usableSnapshotCandidates(best, usable)
 }
 
-func (s *State) candidatesAmong(best Copy, usable Copies) Candidates {
+func (s *State) usableSnapshotCandidates(best Copy, usable Copies) Candidates {
 	isUsable := map[uint64]bool{best.Snapshot.Generation: true}
 	for _, x := range usable {
 		isUsable[x.Snapshot.Generation] = true

@@ -5,27 +5,27 @@ import (
 	"slices"
 )
 
-// A conversion gives data another component, and their copies stay under the former one, whose keys encrypt them. What lasts
-// is the name of their shared volume. Data without one never change their component.
+// Converting a volume to a replicated database, or back, gives the data a new component name. Old snapshots stay under the former component, whose
+// keys encrypt them. Only the name of the shared volume stays the same. Data without a shared volume never changes its component.
 
-// DataSet is the lasting identity of some data.
+// DataSet identifies a service's data across all the component names that it has had.
 type DataSet struct {
 	System string
-	Volume string   // "": they have only one name
-	Names  []string // the components that have or had them, sorted
+	Volume string   // empty if the data is in no shared volume, and so has only one component name
+	Names  []string // the components that own or have owned the data, sorted
 }
 
-// DataSetOf returns the data set that a component has, or had last.
+// DataSetOf returns the data set that a component owns, or last owned.
 func (s *State) DataSetOf(component string) DataSet {
 	system, _, _ := SplitCustodyKey(component)
-	set := s.DataSetIn(system, s.volumeOf(component))
+	set := s.DataSetIn(system, s.sharedVolumeOf(component))
 	if i, known := slices.BinarySearch(set.Names, component); !known {
 		set.Names = slices.Insert(set.Names, i, component)
 	}
 	return set
 }
 
-// DataSetIn returns the data set of a shared volume. It has no names if there is no record of it.
+// DataSetIn returns the data set of a shared volume. Its Names are empty if State has no record of the volume.
 func (s *State) DataSetIn(system, volume string) DataSet {
 	if volume == "" {
 		return DataSet{System: system}
@@ -34,7 +34,7 @@ func (s *State) DataSetIn(system, volume string) DataSet {
 	for component := range s.Custody.Refs(system + "/") {
 		recorded[component] = true
 	}
-	for component := range s.Keys.Refs(system + "/") { // they outlast the snapshots, for the backups
+	for component := range s.Keys.Refs(system + "/") { // encryption keys outlive the snapshots, because backups need them
 		recorded[component] = true
 	}
 	for _, x := range s.Snapshots.Refs(system + "/") {
@@ -50,20 +50,19 @@ func (s *State) DataSetIn(system, volume string) DataSet {
 		}
 	}
 	for component := range recorded {
-		if s.volumeOf(component) == volume {
+		if s.sharedVolumeOf(component) == volume {
 			names[component] = true
 		}
 	}
 	return DataSet{System: system, Volume: volume, Names: SortedKeys(names)}
 }
 
-// FormerNames returns the other components under which the same data set has or had copies. Those of a former name include
-// the present one.
+// FormerNames returns the other component names of the same data set. For a former name, the result includes the current name.
 func (s *State) FormerNames(component string) []string {
 	return slices.DeleteFunc(s.DataSetOf(component).Names, func(name string) bool { return name == component })
 }
 
-// Has reports whether a snapshot is of these data. A server's name may have gone to other data since.
+// Has reports whether a snapshot belongs to this data set. Comparing names is not enough, because a server's name can be reused for other data.
 func (d DataSet) Has(x Snapshot) bool {
 	if x.Volume != "" {
 		return x.System == d.System && x.Volume == d.Volume
@@ -71,7 +70,7 @@ func (d DataSet) Has(x Snapshot) bool {
 	return slices.Contains(d.Names, x.CustodyKey())
 }
 
-// History returns the snapshots of a data set, by name, and oldest first within each.
+// History returns the snapshots of a data set, sorted by component name and then oldest first.
 func (s *State) History(d DataSet) (all []Snapshot) {
 	for _, name := range d.Names {
 		all = append(all, s.ComponentSnapshots(name)...)
@@ -79,18 +78,18 @@ func (s *State) History(d DataSet) (all []Snapshot) {
 	return slices.DeleteFunc(all, func(x Snapshot) bool { return !d.Has(x) })
 }
 
-// DataSetCalled returns the data set that a person means by a service's name, if that has or had a shared volume's data.
+// DataSetCalled returns the data set that a user means by a service name. ok is false unless the service owns or owned a shared volume's data.
 func (s *State) DataSetCalled(system, service string) (_ DataSet, ok bool) {
 	for _, r := range s.ServiceInstances(system, service) {
 		if r.Managed && !r.Obsolete {
 			return s.DataSetIn(system, r.DataVolume()), r.DataVolume() != ""
 		}
 	}
-	set := s.DataSetIn(system, cmp.Or(s.volumeOf(CustodyKey(system, service, imageServerContainer)), service))
+	set := s.DataSetIn(system, cmp.Or(s.sharedVolumeOf(CustodyKey(system, service, imageServerContainer)), service))
 	return set, len(set.Names) > 0
 }
 
-// DeployedHolder returns the instance of the newest generation that has a shared volume's data, or is to get them.
+// DeployedHolder returns the currently deployed instance that owns a shared volume's data, or is about to.
 func (s *State) DeployedHolder(d DataSet) (Instance, bool) {
 	if d.Volume == "" {
 		return Instance{}, false
@@ -103,16 +102,16 @@ func (s *State) DeployedHolder(d DataSet) (Instance, bool) {
 	return Instance{}, false
 }
 
-// InheritedBy returns the deployed service that has a snapshot's data under another name; "" if there is none.
+// InheritedBy returns the deployed service that now owns the snapshot's data under another component name, or "" if there is none.
 func (s *State) InheritedBy(x Snapshot) string {
-	if r, ok := s.DeployedHolder(DataSet{System: x.System, Volume: cmp.Or(x.Volume, s.volumeOf(x.CustodyKey()))}); ok && r.CustodyKey() != x.CustodyKey() {
+	if r, ok := s.DeployedHolder(DataSet{System: x.System, Volume: cmp.Or(x.Volume, s.sharedVolumeOf(x.CustodyKey()))}); ok && r.CustodyKey() != x.CustodyKey() {
 		return r.Service
 	}
 	return ""
 }
 
-// volumeOf returns the shared volume whose data a component has, or had last; "" if there is none.
-func (s *State) volumeOf(component string) string {
+// sharedVolumeOf returns the shared volume whose data a component owns or last owned, or "" if there is none.
+func (s *State) sharedVolumeOf(component string) string {
 	system, service, container := SplitCustodyKey(component)
 	if container == volumeContainer {
 		return service
@@ -131,11 +130,11 @@ func (s *State) volumeOf(component string) string {
 	if last, ok := s.lastSnapshot(component, func(x Snapshot) bool { return x.Volume != "" }); ok {
 		return last.Volume
 	}
-	return s.volumeInGenerations(component)
+	return s.sharedVolumeFromOldGenerations(component)
 }
 
-// volumeInGenerations is volumeOf for a server that only the kept generations know.
-func (s *State) volumeInGenerations(component string) (volume string) {
+// sharedVolumeFromOldGenerations finds the shared volume of a database server that appears only in earlier generations of its system.
+func (s *State) sharedVolumeFromOldGenerations(component string) (volume string) {
 	system, _, _ := SplitCustodyKey(component)
 	for _, g := range s.Gens.Refs(system + "/") {
 		for _, key := range g.Gone {
@@ -147,17 +146,17 @@ func (s *State) volumeInGenerations(component string) (volume string) {
 	return volume
 }
 
-// volumeLabel returns Snapshot.Volume for the snapshots of a component.
+// volumeLabel returns the value of Snapshot.Volume for a component's snapshots.
 func volumeLabel(s *State, component string) string {
 	if _, _, container := SplitCustodyKey(component); s.Version < CopiesVersion || container != imageServerContainer {
 		return ""
 	}
-	return s.volumeOf(component)
+	return s.sharedVolumeOf(component)
 }
 
-// labelSnapshots completes the snapshots below a prefix that came from an earlier version or a backup, while other records
-// still tell their volume.
-func labelSnapshots(s *State, prefix string) {
+// backfillSnapshotVolumes sets Snapshot.Volume on the snapshots under prefix that came from an older version or a backup. It must run while other
+// records still name the volume.
+func backfillSnapshotVolumes(s *State, prefix string) {
 	for _, x := range s.snapshotsBelow(prefix) {
 		if x.Volume != "" {
 			continue
@@ -168,7 +167,7 @@ func labelSnapshots(s *State, prefix string) {
 	}
 }
 
-// lastSnapshotNumber counts through all names of a data set, so that a number means one snapshot in its whole history.
+// lastSnapshotNumber returns the highest snapshot number used under any name of the component's data set, so that numbers stay unique after a rename.
 func lastSnapshotNumber(s *State, component string) int {
 	last := s.Counters.At(snapshotCounter(component))
 	if s.Version < CopiesVersion {

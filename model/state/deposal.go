@@ -2,47 +2,47 @@ package state
 
 import "slices"
 
-// A primary whose node lives is replaced in two steps. Depose freezes the replicas that its commits wait for, so whatever it
-// still acknowledges is on each of them. Then one of them is promoted, without any help from the old node. Since Version 13.
+// A primary whose node is still up is replaced in two steps. First, Depose freezes the set of replicas that its commits wait for, so each of them has
+// every commit that the primary still acknowledges. Then one of them is promoted, without any help from the old node. Since Version 13.
 
-// ReportPrimary sets what the node of a primary says of it.
+// ReportPrimary is the command with which a node reports whether its primary database server can commit.
 type ReportPrimary struct {
 	Component string `cbor:"1,keyasint"`
 	Node      string `cbor:"2,keyasint"`
-	Epoch     uint64 `cbor:"3,keyasint"`           // of the custody
-	Failure   string `cbor:"4,keyasint,omitempty"` // why it cannot commit; "" = it can
+	Epoch     uint64 `cbor:"3,keyasint"`           // the expected Custody.Epoch
+	Failure   string `cbor:"4,keyasint,omitempty"` // why the primary cannot commit; empty if it can
 	// Ahead names a replica that has WAL which the stopped primary has lost.
 	Ahead string `cbor:"5,keyasint,omitempty"`
-	// Cause is the code of Failure. Since Version 17.
+	// Cause is the machine-readable code for Failure. Since Version 17.
 	Cause PrimaryCause `cbor:"6,keyasint,omitempty" json:",omitempty"`
 }
 
-// PrimaryCause says why a primary cannot commit. Decisions read it, and people the text beside it.
+// PrimaryCause is a code for why a primary cannot commit. Decisions use this code, and the accompanying text is only for users.
 type PrimaryCause string
 
-// Causes.
+// Values of PrimaryCause.
 const (
-	PrimaryFaulty   PrimaryCause = "faulty"   // its server or its disk has failed
-	PrimaryCompares PrimaryCause = "compares" // it does not open before a replica has answered
+	PrimaryFaulty   PrimaryCause = "faulty"   // the primary's server or disk has failed
+	PrimaryCompares PrimaryCause = "compares" // the primary accepts no clients until it has compared its data with a replica's
 )
 
-// Depose sets Replication.Deposed.
+// Depose is the command that sets Replication.Deposed, which freezes the set of synchronous replicas so that one can be promoted.
 type Depose struct {
 	Component string `cbor:"1,keyasint"`
-	Base      uint64 `cbor:"2,keyasint"`           // Replication.Revision
-	Undo      bool   `cbor:"3,keyasint,omitempty"` // no replica has taken its place
+	Base      uint64 `cbor:"2,keyasint"`           // the expected Replication.Revision
+	Undo      bool   `cbor:"3,keyasint,omitempty"` // clears Deposed again, because no replica was promoted
 }
 
-// Acquit empties Replication.Suspects.
+// Acquit is the command that clears Replication.Suspects, the list of nodes on which the primary has failed.
 type Acquit struct {
 	Component string `cbor:"1,keyasint"`
-	Base      uint64 `cbor:"2,keyasint"` // Replication.Revision
+	Base      uint64 `cbor:"2,keyasint"` // the expected Replication.Revision
 }
 
-// Nominate lets a person promote a copy that may lack acknowledged commits: it becomes the only Unproven replica.
+// Nominate is the command that lets a user promote a copy that may lack acknowledged commits. The copy becomes the only Unproven replica.
 type Nominate struct {
 	Component string `cbor:"1,keyasint"`
-	Base      uint64 `cbor:"2,keyasint"` // Replication.Revision
+	Base      uint64 `cbor:"2,keyasint"` // the expected Replication.Revision
 	Node      string `cbor:"3,keyasint"`
 }
 
@@ -51,8 +51,8 @@ func (Depose) command()        {}
 func (Acquit) command()        {}
 func (Nominate) command()      {}
 
-// replicationAt returns a server's record if it has the given revision, or else the refusal.
-func replicationAt(s *State, component string, base uint64) (all Replication, refused Result) {
+// replicationAtRevision returns a server's replication record, and a refusal unless the record has the revision base.
+func replicationAtRevision(s *State, component string, base uint64) (all Replication, refused Result) {
 	all, exists := s.Replication.Get(component)
 	switch {
 	case s.Version < DeposalVersion:
@@ -64,7 +64,7 @@ func replicationAt(s *State, component string, base uint64) (all Replication, re
 }
 
 func (t *tx) reportPrimary(c ReportPrimary) Result {
-	all, refused := replicationAt(t.s, c.Component, t.s.Replication.At(c.Component).Revision) // a node whose disk fails has an old State
+	all, refused := replicationAtRevision(t.s, c.Component, t.s.Replication.At(c.Component).Revision) // accept any revision, because a node with a failing disk has an outdated State
 	ahead, named := all.Replica(c.Ahead)
 	switch {
 	case refused.Code != OK:
@@ -87,8 +87,8 @@ func (t *tx) reportPrimary(c ReportPrimary) Result {
 	return Result{}
 }
 
-func (t *tx) depose(c Depose) Result {
-	all, refused := replicationAt(t.s, c.Component, c.Base)
+func (t *tx) deposePrimary(c Depose) Result {
+	all, refused := replicationAtRevision(t.s, c.Component, c.Base)
 	if refused.Code == OK {
 		all.Deposed, all.Revision = !c.Undo, t.index
 		t.s.Replication = t.s.Replication.Set(c.Component, all)
@@ -96,8 +96,8 @@ func (t *tx) depose(c Depose) Result {
 	return refused
 }
 
-func (t *tx) acquit(c Acquit) Result {
-	all, refused := replicationAt(t.s, c.Component, c.Base)
+func (t *tx) applyAcquit(c Acquit) Result {
+	all, refused := replicationAtRevision(t.s, c.Component, c.Base)
 	if refused.Code == OK {
 		all.Suspects, all.Revision = nil, t.index
 		t.s.Replication = t.s.Replication.Set(c.Component, all)
@@ -105,8 +105,8 @@ func (t *tx) acquit(c Acquit) Result {
 	return refused
 }
 
-func (t *tx) nominate(c Nominate) Result {
-	all, refused := replicationAt(t.s, c.Component, c.Base)
+func (t *tx) nominateReplica(c Nominate) Result {
+	all, refused := replicationAtRevision(t.s, c.Component, c.Base)
 	_, named := all.Replica(c.Node)
 	switch {
 	case refused.Code != OK:
@@ -125,16 +125,16 @@ func (t *tx) nominate(c Nominate) Result {
 	return Result{}
 }
 
-// WithNominee returns a copy of s after a Nominate, for plans. Without a node nothing changes.
+// WithNominee returns a copy of s as it would be after a Nominate command for node, for use in plans. An empty node changes nothing.
 func (s *State) WithNominee(component, node string) *State {
 	then := *s
 	then.answers = nil
-	(&tx{s: &then, index: s.Index}).nominate(Nominate{Component: component, Base: s.Replication.At(component).Revision, Node: node})
+	(&tx{s: &then, index: s.Index}).nominateReplica(Nominate{Component: component, Base: s.Replication.At(component).Revision, Node: node})
 	return &then
 }
 
-// unseat plans the instances of a server and of its databases on a node anew. So nothing waits for that node to stop them.
-func (t *tx) unseat(component, node, why string) {
+// replanInstancesOfOldPrimary resets the instances of a server and its databases on node, so that a failover need not wait for them to stop.
+func (t *tx) replanInstancesOfOldPrimary(component, node, why string) {
 	for _, r := range nodeInstances(t.s, node) {
 		if (r.Managed || r.Mirrored) && r.FailoverKey() == component && r.Phase != Lost {
 			r.MayRun = false

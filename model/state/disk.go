@@ -2,17 +2,18 @@ package state
 
 import "strings"
 
-// AttrDiskOutlook ends the sentence "the disk ...", while that is nearly full or soon will be. Models do not see it.
+// AttrDiskOutlook is the node attribute that is set while the disk is, or soon will be, nearly full. Its value completes the sentence "the disk ...".
+// It is hidden from models.
 const AttrDiskOutlook = "isonomia_disk"
 
-// Beginnings of Node.Sick.
+// Prefixes of Node.Sick, the message that says why a node is unhealthy.
 const (
 	SickFull     = "disk full"
 	SickFails    = "disk fails"
 	SickReadOnly = "disk read-only"
 )
 
-// HasBrokenDisk reports whether the disk itself has failed, whatever was written to it.
+// HasBrokenDisk reports whether the node's disk returns errors or is read-only. A disk that is merely full is not broken.
 func (n Node) HasBrokenDisk() bool {
 	return strings.HasPrefix(n.Sick, SickFails) || strings.HasPrefix(n.Sick, SickReadOnly)
 }

@@ -2,14 +2,13 @@ package state
 
 import "slices"
 
-// A node that is down may only be cut off, and its processes may still serve their clients. So since Version 6 State
-// remembers which of its instances were serving, even after others have replaced them.
+// A node that is marked down may only be partitioned from the cluster, and its processes may still serve clients. So since Version 6, State remembers
+// which of its instances were serving, even after they have been replaced.
 
 // IsDisplaced reports whether the instance was serving when its node went down, and has been replaced since.
 func (r Instance) IsDisplaced() bool { return r.Obsolete && r.Phase == Lost && r.ServedIn != 0 }
 
-// HasFixedPort reports whether the model gives the number of one of the instance's ports. Visitors find such an
-// instance by the address of its machine.
+// HasFixedPort reports whether the model fixes one of the instance's port numbers. Clients reach such an instance at its node's address.
 func (r InstanceSpec) HasFixedPort() bool {
 	for _, scope := range r.Spec.Scopes {
 		if scope == PortFixed {
@@ -19,16 +18,16 @@ func (r InstanceSpec) HasFixedPort() bool {
 	return false
 }
 
-// servedIn returns Instance.ServedIn for an instance whose node is being marked down.
-func servedIn(s *State, r Instance) uint64 {
+// lastServedGeneration returns the value of Instance.ServedIn for an instance whose node is being marked down.
+func lastServedGeneration(s *State, r Instance) uint64 {
 	if s.Version >= 6 && r.Halted == "" && !r.IsJob() && (r.Answers() || r.ServedIn != 0) {
 		return s.Systems.At(r.System).Generation
 	}
 	return 0
 }
 
-// mayBeWantedAgain reports whether obsolete instance r could go on serving if its node came back.
-func mayBeWantedAgain(s *State, r Instance) bool {
+// mayResumeWhenNodeReturns reports whether the obsolete instance r could continue to serve if its node came back.
+func mayResumeWhenNodeReturns(s *State, r Instance) bool {
 	if r.ServedIn == 0 || !s.IsMember(r.Node) {
 		return false
 	}
@@ -38,10 +37,9 @@ func mayBeWantedAgain(s *State, r Instance) bool {
 	})
 }
 
-// servesOn reports whether obsolete instance r, whose node is back, counts as active again. It then ends through the
-// gates, like any other that is replaced.
-func servesOn(s *State, r Instance) bool {
-	if r.Phase.Alive() || r.OnDemand != nil || r.Halted != "" || s.Nodes.At(r.Node).Down || !mayBeWantedAgain(s, r) {
+// shouldReactivate reports whether the obsolete instance r, whose node is back, counts as active again. It is then stopped in the normal way.
+func shouldReactivate(s *State, r Instance) bool {
+	if r.Phase.Alive() || r.OnDemand != nil || r.Halted != "" || s.Nodes.At(r.Node).Down || !mayResumeWhenNodeReturns(s, r) {
 		return false
 	}
 	if r.Exclusive && !replaced(r, s.ServiceInstances(r.System, r.Service)) {
@@ -56,7 +54,7 @@ func servesOn(s *State, r Instance) bool {
 // hasOutdatedSchema reports whether r could reach data that it was not made for: one of its dependencies has been
 // migrated or restored in place.
 func hasOutdatedSchema(s *State, r Instance) bool {
-	return followsOtherData(s, r) || slices.ContainsFunc(r.DependsOn, func(on string) bool {
+	return hasIncompatibleDependency(s, r) || slices.ContainsFunc(r.DependsOn, func(on string) bool {
 		if _, ok := s.Dependency(on); ok {
 			return false
 		}
@@ -65,16 +63,16 @@ func hasOutdatedSchema(s *State, r Instance) bool {
 	})
 }
 
-// keepServing stores an obsolete instance whose process may have outlived its node's downtime, if it is still of use.
-// It reports whether it did.
-func (t *tx) keepServing(r Instance) bool {
+// retainDisplacedInstance keeps an obsolete instance in State if its process may have survived a node outage and can still serve. It reports whether
+// it did.
+func (t *tx) retainDisplacedInstance(r Instance) bool {
 	n := t.s.Nodes.At(r.Node)
 	switch {
 	case !r.Obsolete || r.ServedIn == 0:
 		return false
-	case servesOn(t.s, r):
+	case shouldReactivate(t.s, r):
 		r.Phase, r.Reason, r.Claim, r.Epoch, r.MayRun, r.ServedIn = Active, "", t.index, n.Epoch, false, 0
-	case !n.Down || !mayBeWantedAgain(t.s, r):
+	case !n.Down || !mayResumeWhenNodeReturns(t.s, r):
 		return false
 	}
 	putInstance(t.s, r)

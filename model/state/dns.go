@@ -2,17 +2,17 @@ package state
 
 import "time"
 
-// IngressDNS has the cluster write to the DNS zones of an ingress's hosts. Since AddressVersion.
+// IngressDNS configures how the cluster updates the DNS zones of an ingress's host names. Since AddressVersion.
 type IngressDNS struct {
 	Provider DNSProvider `cbor:"1,keyasint" json:"provider"`
-	// Records says that the leader keeps the hosts' A and AAAA records, with this TTL.
+	// Records makes the leader maintain the A and AAAA records of the host names, with the given TTL.
 	Records bool          `cbor:"2,keyasint,omitempty" json:"records,omitempty"`
 	TTL     time.Duration `cbor:"3,keyasint" json:"ttl"`
-	// Challenge says that the provider answers DNS-01.
+	// Challenge makes the cluster answer ACME DNS-01 challenges through Provider.
 	Challenge bool `cbor:"4,keyasint,omitempty" json:"challenge,omitempty"`
 }
 
-// DNSProviderKind is a way to change a zone.
+// DNSProviderKind is the API or protocol through which a DNS zone is updated.
 type DNSProviderKind string
 
 // Values of DNSProviderKind.
@@ -22,16 +22,16 @@ const (
 	DNSByHook     DNSProviderKind = "hook"
 )
 
-// DNSProvider says how to reach a zone.
+// DNSProvider has the settings and credentials for updating a DNS zone.
 type DNSProvider struct {
 	Kind DNSProviderKind `cbor:"1,keyasint" json:"kind"`
-	// Secret names Cloudflare's token, or the key of TSIG.
+	// Secret names the secret that contains the Cloudflare token or the TSIG key.
 	Secret string `cbor:"2,keyasint,omitempty" json:"secret,omitempty"`
-	// Server is HOST:PORT. With KeyName and Algorithm it belongs to DNSUpdate.
+	// Server is the name server's HOST:PORT. Server, KeyName and Algorithm apply only to the kind DNSUpdate.
 	Server    string `cbor:"3,keyasint,omitempty" json:"server,omitempty"`
 	KeyName   string `cbor:"4,keyasint,omitempty" json:"key_name,omitempty"`
 	Algorithm string `cbor:"5,keyasint,omitempty" json:"algorithm,omitempty"`
-	// Hook and Env are as in IngressTLS.
+	// Hook and Env have the same meaning as IngressTLS.DNSHook and IngressTLS.DNSEnv.
 	Hook string            `cbor:"6,keyasint,omitempty" json:"hook,omitempty"`
 	Env  map[string]string `cbor:"7,keyasint,omitempty" json:"env,omitempty"`
 }
@@ -47,10 +47,10 @@ func (p DNSProvider) Secrets() (names []string) {
 	return names
 }
 
-// KeepsRecords reports whether the leader keeps the address records of the ingress's hosts.
+// KeepsRecords reports whether the leader maintains the A and AAAA records of the ingress's host names.
 func (in Ingress) KeepsRecords() bool { return in.DNS != nil && in.DNS.Records }
 
-// Challenger returns the provider that answers DNS-01 for the ingress. Without one, it returns a hook that has no name.
+// Challenger returns the DNS provider that answers DNS-01 challenges for the ingress. If there is none, it returns an unnamed hook and false.
 func (in Ingress) Challenger() (p DNSProvider, has bool) {
 	if in.TLS.DNSHook == "" && in.DNS != nil && in.DNS.Challenge {
 		return in.DNS.Provider, true
@@ -58,26 +58,26 @@ func (in Ingress) Challenger() (p DNSProvider, has bool) {
 	return DNSProvider{Kind: DNSByHook, Hook: in.TLS.DNSHook, Env: in.TLS.DNSEnv}, in.TLS.DNSHook != ""
 }
 
-// DNSRecords is what the cluster knows of the address records of a host that it keeps. A value is an IP address, or the
-// target of a CNAME. Since AddressVersion.
+// DNSRecords tracks the DNS address records of a host name that the cluster manages. Each value is an IP address or a CNAME target. Since
+// AddressVersion.
 type DNSRecords struct {
-	// Revision is the log index of the last change. A change must name it.
+	// Revision is the log index of the last change. An update is refused unless it carries the current revision.
 	Revision uint64 `cbor:"1,keyasint"`
-	// Own has the values that the cluster may delete, each with the id of its node, or "". A value is here before it is
-	// published, and until the resolvers have forgotten it.
+	// Own maps each record value that the cluster may delete to the id of its node, or "". A value is added before it is published, and stays until
+	// it has expired from resolver caches.
 	Own map[string]string `cbor:"2,keyasint,omitempty"`
-	// Live has the sorted values that the provider has last listed.
+	// Live has the sorted record values that the DNS provider last listed.
 	Live  []string      `cbor:"3,keyasint,omitempty"`
 	Fault ProviderFault `cbor:"4,keyasint,omitzero"`
 }
 
-// ProviderFault says why a provider or a hook fails. It is zero while that works.
+// ProviderFault says why calls to a DNS provider or a hook program fail. It is zero while they succeed.
 type ProviderFault struct {
 	Reason string    `cbor:"1,keyasint,omitempty"`
 	Since  time.Time `cbor:"2,keyasint,omitzero"`
 }
 
-// RecordDNS replaces or drops the DNSRecords of a host, unless those have another Revision by now.
+// RecordDNS is the command that stores or deletes a host's DNSRecords. It is refused if the stored Revision has changed.
 type RecordDNS struct {
 	Host    string     `cbor:"1,keyasint"`
 	Records DNSRecords `cbor:"2,keyasint"`

@@ -5,13 +5,13 @@ import (
 	"time"
 )
 
-// Argv is a command as one comparable value.
+// Argv is a command line stored as one string, with zero bytes between the arguments, so that it can be compared with ==.
 type Argv string
 
 // ArgvOf joins a program and its arguments, none of which may contain a zero byte.
 func ArgvOf(words []string) Argv { return Argv(strings.Join(words, "\x00")) }
 
-// Words is the inverse of ArgvOf.
+// Words splits the command line into the program and its arguments. It is the inverse of ArgvOf.
 func (a Argv) Words() []string {
 	if a == "" {
 		return nil
@@ -19,91 +19,90 @@ func (a Argv) Words() []string {
 	return strings.Split(string(a), "\x00")
 }
 
-// DrillVerdict is the result of a drill.
+// DrillVerdict is the result of a restore drill, which is a test restore of a backup.
 type DrillVerdict string
 
-// Verdicts of drills.
+// Values of DrillVerdict.
 const (
 	DrillPassed  DrillVerdict = "passed"
 	DrillFailed  DrillVerdict = "failed"
-	DrillShrunk  DrillVerdict = "shrunk"  // the service works, with far fewer data than before
-	DrillUntried DrillVerdict = "untried" // something was lacking, so nothing is known about the backup
+	DrillShrunk  DrillVerdict = "shrunk"  // the restored service works, but has far less data than before
+	DrillUntried DrillVerdict = "untried" // the drill could not run, so nothing is known about the backup
 )
 
-// Drill is one attempt to bring a service back from a remote, cut off from production.
+// Drill records one restore drill: an attempt to restore a service from a backup remote and start it in isolation from production.
 type Drill struct {
-	Verdict    DrillVerdict  `cbor:"1,keyasint"`           // "": there was none
-	At         time.Time     `cbor:"2,keyasint"`           // of its end
-	Node       string        `cbor:"3,keyasint,omitempty"` // name
-	Backup     string        `cbor:"4,keyasint,omitempty"` // its name on the remote
-	Generation uint64        `cbor:"5,keyasint,omitempty"` // of the snapshot
-	Taken      time.Time     `cbor:"6,keyasint,omitzero"`  // when the snapshot was
-	Restore    time.Duration `cbor:"7,keyasint,omitempty"` // from the first request to the remote until the service was healthy
+	Verdict    DrillVerdict  `cbor:"1,keyasint"`           // empty if no drill has run
+	At         time.Time     `cbor:"2,keyasint"`           // when the drill ended
+	Node       string        `cbor:"3,keyasint,omitempty"` // name of the node that ran the drill
+	Backup     string        `cbor:"4,keyasint,omitempty"` // name of the backup on the remote
+	Generation uint64        `cbor:"5,keyasint,omitempty"` // number of the restored snapshot
+	Taken      time.Time     `cbor:"6,keyasint,omitzero"`  // when the restored snapshot was taken
+	Restore    time.Duration `cbor:"7,keyasint,omitempty"` // time from the first request to the remote until the service was healthy
 	Took       time.Duration `cbor:"8,keyasint,omitempty"`
-	Reason     string        `cbor:"9,keyasint,omitempty"` // why it did not pass
-	// Target is the time to which an archive of WAL was recovered. Since Version 10.
+	Reason     string        `cbor:"9,keyasint,omitempty"` // why the drill did not pass
+	// Target is the point in time to which a PostgreSQL WAL archive was recovered. Since Version 10.
 	Target time.Time `cbor:"10,keyasint,omitzero" json:",omitzero"`
-	// LeftOut tells people which services of the application it did not test, and why. Since Version 18.
+	// LeftOut tells the user which services of the application the drill did not test, and why. Since Version 18.
 	LeftOut string `cbor:"68,keyasint,omitempty" json:",omitempty"`
 }
 
-// RemoteDrills are the drills of one component from one remote.
+// RemoteDrills has the latest restore drills of one volume or database from one backup remote.
 type RemoteDrills struct {
 	Last   Drill `cbor:"1,keyasint,omitzero"`
-	Judged Drill `cbor:"2,keyasint,omitzero"` // the last one that could be tried
-	Passed Drill `cbor:"3,keyasint,omitzero"` // of the newest snapshot that passed; retention keeps its backup
+	Judged Drill `cbor:"2,keyasint,omitzero"` // the latest drill that was able to run
+	Passed Drill `cbor:"3,keyasint,omitzero"` // the passed drill with the newest snapshot; retention keeps its backup
 }
 
-// Amounts say how much a snapshot holds, by what is counted: "bytes", "files", "rows.TABLE".
+// Amounts has the sizes of a snapshot's contents, by measure: "bytes", "files" or "rows.TABLE".
 type Amounts map[string]int64
 
-// BegunDrill is a drill without a result yet. If it is interrupted, the leader repeats it.
+// BegunDrill is a restore drill that has no result yet. If it is interrupted, the leader repeats it.
 type BegunDrill struct {
 	Remote   string    `cbor:"1,keyasint"`
 	At       time.Time `cbor:"2,keyasint"`
-	Attempts int       `cbor:"3,keyasint"` // 0: none has begun
+	Attempts int       `cbor:"3,keyasint"` // 0 if no drill is in progress
 	Random   bool      `cbor:"4,keyasint,omitempty"`
-	Backup   string    `cbor:"5,keyasint,omitempty"` // retention keeps it
+	Backup   string    `cbor:"5,keyasint,omitempty"` // the backup under test, which retention must keep
 }
 
-// Drills is what the drills of a component have shown.
+// Drills records the results of the restore drills of one volume or database.
 type Drills struct {
 	Revision uint64                  `cbor:"1,keyasint"`
-	Remotes  map[string]RemoteDrills `cbor:"2,keyasint,omitempty"` // by name
+	Remotes  map[string]RemoteDrills `cbor:"2,keyasint,omitempty"` // by name of the backup remote
 	Begun    BegunDrill              `cbor:"3,keyasint,omitzero"`
-	// Latest are the amounts of the newest drilled snapshot, which was taken at Measured. Peak are the highest ones since
-	// an operator accepted a shrink.
+	// Latest has the sizes of the newest drilled snapshot, which was taken at Measured. Peak has the highest since a user accepted a decrease.
 	Latest   Amounts   `cbor:"4,keyasint,omitempty"`
 	Measured time.Time `cbor:"5,keyasint,omitzero"`
 	Peak     Amounts   `cbor:"6,keyasint,omitempty"`
-	// Past has the drills that are no remote's last one any more. Only Apply changes it. Since Version 8.
+	// Past has the earlier drills, which newer ones have replaced in Remotes. Only Apply changes it. Since Version 8.
 	Past []PastDrill `cbor:"7,keyasint,omitempty" json:",omitempty"`
-	// Incidental says that the component has only taken part in the drills of others. Since Version 18.
+	// Incidental is set if this data has been restored only as part of the drills of other services. Since Version 18.
 	Incidental bool `cbor:"68,keyasint,omitempty" json:",omitempty"`
 	// Baseline is zero if no drill of the whole application has passed. Since Version 18.
 	Baseline DrillBaseline `cbor:"69,keyasint,omitzero" json:",omitzero"`
 }
 
-// DrillBaseline is what the last drill that passed has shown of an application's services.
+// DrillBaseline records which of an application's services worked in the last restore drill that passed.
 type DrillBaseline struct {
-	Setup  string   `cbor:"1,keyasint,omitempty"` // a digest of what ran and what was lacking
+	Setup  string   `cbor:"1,keyasint,omitempty"` // digest of the services that ran and of the things that were missing
 	Worked []string `cbor:"2,keyasint,omitempty"`
-	// Exempt are services without which drills passed before Version 18, and which have worked in none since.
+	// Exempt lists the services that drills passed without before Version 18, and that have not worked in any drill since.
 	Exempt []string `cbor:"3,keyasint,omitempty"`
 }
 
-// IsZero lets empty lists be encoded like none.
+// IsZero reports whether b is empty, so that empty lists and nil lists have the same encoding.
 func (b DrillBaseline) IsZero() bool {
 	return b.Setup == "" && len(b.Worked) == 0 && len(b.Exempt) == 0
 }
 
-// PastDrill is a drill with the name of its remote.
+// PastDrill is an earlier restore drill, with the name of the backup remote that it tested.
 type PastDrill struct {
 	Remote string `cbor:"1,keyasint"`
 	Drill  Drill  `cbor:"2,keyasint"`
 }
 
-// LastPassed returns the most recent of the drills that passed, from any remote.
+// LastPassed returns the most recent restore drill that passed, on any backup remote.
 func (d Drills) LastPassed() (last Drill, ok bool) {
 	for _, name := range SortedKeys(d.Remotes) {
 		if p := d.Remotes[name].Passed; p.At.After(last.At) {
@@ -113,7 +112,7 @@ func (d Drills) LastPassed() (last Drill, ok bool) {
 	return last, last.Verdict != ""
 }
 
-// DrilledBackups returns the names of the backups on a remote that retention must keep for the sake of drills.
+// DrilledBackups returns the backups on a remote that retention must keep, because they last passed a restore drill or are being tested now.
 func (s *State) DrilledBackups(remote string) map[string]bool {
 	kept := map[string]bool{}
 	for _, d := range s.Drills.All() {
@@ -126,7 +125,7 @@ func (s *State) DrilledBackups(remote string) map[string]bool {
 	return kept
 }
 
-// RecordDrills replaces the record of a component, if that still has the revision in Drills.
+// RecordDrills is the command that replaces a component's restore drill results. It is refused if the stored Revision has changed.
 type RecordDrills struct {
 	Component string `cbor:"1,keyasint"`
 	Drills    Drills `cbor:"2,keyasint"`

@@ -6,10 +6,10 @@ const EngineVersion = 15
 // Engine is a family of database servers that an image may run.
 type Engine string
 
-// Engines, as a model names them.
+// Values of Engine, spelled as in a model.
 const (
 	EnginePostgreSQL Engine = "postgresql"
-	EngineMySQL      Engine = "mysql" // and MariaDB
-	EngineRedis      Engine = "redis" // and Valkey
-	EngineNone       Engine = "none"  // its data are only files
+	EngineMySQL      Engine = "mysql" // also covers MariaDB
+	EngineRedis      Engine = "redis" // also covers Valkey
+	EngineNone       Engine = "none"  // not a database; the data is treated as plain files
 )

@@ -2,61 +2,61 @@ package state
 
 import "slices"
 
-// Entrance is what a node has last reported about itself as the way in for visitors. It lists only what is wrong, so a new host
-// costs no report. Since EntranceVersion.
+// Entrance is a node's latest report on whether it can serve ingress clients. It lists only faults, so adding a host name needs no new report. Since
+// EntranceVersion.
 type Entrance struct {
-	// HTTPPort is where its ingress takes plain HTTP, or would. It is never 0.
+	// HTTPPort is the port on which the node's ingress accepts, or should accept, plain HTTP. It is never 0.
 	HTTPPort  int        `cbor:"1,keyasint"`
 	Obstacles []Obstacle `cbor:"2,keyasint,omitempty"`
-	// Incomplete says that there are more than MaxObstacles. Nothing is known of the hosts that are not listed.
+	// Incomplete is set if the node has more than MaxObstacles faults. The status of unlisted host names is then unknown.
 	Incomplete bool `cbor:"3,keyasint,omitempty"`
 }
 
-// Obstacle keeps a node from serving visitors.
+// Obstacle is a fault that prevents a node from serving ingress clients.
 type Obstacle struct {
 	Kind   ObstacleKind `cbor:"1,keyasint" json:"kind"`
-	Host   string       `cbor:"2,keyasint,omitempty" json:"host,omitempty"` // "" = it concerns the whole node
+	Host   string       `cbor:"2,keyasint,omitempty" json:"host,omitempty"` // empty if the fault affects the whole node
 	Detail string       `cbor:"3,keyasint,omitempty" json:"detail,omitempty"`
 }
 
-// ObstacleKind says what is in the way.
+// ObstacleKind classifies the faults that prevent a node from serving ingress clients.
 type ObstacleKind string
 
-// The obstacles that nodes report.
+// Values of ObstacleKind.
 const (
-	ObstacleHTTPPort  ObstacleKind = "http_port" // the ingress cannot listen there
+	ObstacleHTTPPort  ObstacleKind = "http_port" // the ingress cannot listen on the port
 	ObstacleHTTPSPort ObstacleKind = "https_port"
-	ObstacleProxy     ObstacleKind = "proxy"   // it cannot run
-	ObstacleKey       ObstacleKind = "key"     // the cluster has a certificate for Host, and the node has none
-	ObstacleCutOff    ObstacleKind = "cut_off" // it does not reach the instances of the ingress that Host names
-	// With these two, Host is a floating address: the node cannot have it, or another machine answers for it.
+	ObstacleProxy     ObstacleKind = "proxy"   // the proxy process cannot run
+	ObstacleKey       ObstacleKind = "key"     // the cluster has a certificate for Host, but this node lacks it
+	ObstacleCutOff    ObstacleKind = "cut_off" // the node cannot reach the backends of the ingress named by Host
+	// For the next two kinds, Host is a floating IP address: the node cannot take the address, or another machine already answers for it.
 	ObstacleAddress      ObstacleKind = "address"
 	ObstacleAddressTaken ObstacleKind = "address_taken"
 )
 
-// Equal reports whether two reports say the same.
+// Equal reports whether two reports have the same port and the same faults.
 func (e Entrance) Equal(other Entrance) bool {
 	return e.HTTPPort == other.HTTPPort && e.Incomplete == other.Incomplete && slices.Equal(e.Obstacles, other.Obstacles)
 }
 
-// ReportEntrance replaces a node's Entrance. The zero one says that the node serves no ingress.
+// ReportEntrance is the command that replaces a node's ingress status. A zero Entrance means that the node serves no ingress.
 type ReportEntrance struct {
 	Node     string   `cbor:"1,keyasint"`
 	Entrance Entrance `cbor:"2,keyasint"`
 }
 
-// Arrival says where the DNS records of a host lead, as a leader last found them. Since EntranceVersion.
+// Arrival records to which nodes the DNS records of a host name point, as the leader last resolved them. Since EntranceVersion.
 type Arrival struct {
-	// Nodes has node ids by address. An entry outlasts its node for as long as the record does.
+	// Nodes maps IP addresses to node ids. An entry stays after its node is removed, for as long as the DNS record exists.
 	Nodes map[string]string `cbor:"1,keyasint"`
-	// Elsewhere says that there are other addresses: of a balancer, a CDN or a router. Those may change often, so they are not kept.
+	// Elsewhere is set if the name also resolves to a load balancer, CDN or router. Such addresses may change often, so they are not stored.
 	Elsewhere bool `cbor:"2,keyasint,omitempty"`
 }
 
-// IsZero reports whether nothing is known.
+// IsZero reports whether no DNS result is recorded.
 func (a Arrival) IsZero() bool { return len(a.Nodes) == 0 && !a.Elsewhere }
 
-// RecordArrival replaces the Arrival of a host. The zero one drops it.
+// RecordArrival is the command that stores where a host name resolves to. A zero Arrival deletes the record.
 type RecordArrival struct {
 	Host    string  `cbor:"1,keyasint"`
 	Arrival Arrival `cbor:"2,keyasint"`

@@ -5,16 +5,16 @@ import (
 	"slices"
 )
 
-// EvictSnapshot makes a remote the holder of a snapshot in place of a node. The leader has read the snapshot back.
+// EvictSnapshot records that a snapshot is now stored on a backup remote instead of on a node. The leader has verified it by reading it back.
 type EvictSnapshot struct {
-	Key    string `cbor:"1,keyasint"` // in State.Snapshots
+	Key    string `cbor:"1,keyasint"` // key in State.Snapshots
 	ID     string `cbor:"2,keyasint"`
 	Node   string `cbor:"3,keyasint"`
 	Remote string `cbor:"4,keyasint"`
-	Claim  uint64 `cbor:"5,keyasint"` // on the remote
+	Claim  uint64 `cbor:"5,keyasint"` // the expected Remote.Claim
 }
 
-// WriteOffSnapshots ends a remote's part in snapshots that it has lost. Those that no node has leave the catalogue.
+// WriteOffSnapshots records that a backup remote has lost some snapshots. Snapshots that no node stores are then deleted from State.
 type WriteOffSnapshots struct {
 	Remote string   `cbor:"1,keyasint"`
 	Keys   []string `cbor:"2,keyasint"`
@@ -23,7 +23,7 @@ type WriteOffSnapshots struct {
 func (EvictSnapshot) command()     {}
 func (WriteOffSnapshots) command() {}
 
-// OnRemote returns the snapshots of which a remote is a holder.
+// OnRemote returns the snapshots that were evicted or streamed to the named backup remote.
 func (s *State) OnRemote(name string) (held []Snapshot) {
 	for _, snap := range s.Snapshots.Refs("") {
 		if snap.Remote == name && name != "" {
@@ -33,11 +33,11 @@ func (s *State) OnRemote(name string) (held []Snapshot) {
 	return held
 }
 
-// OnlyOnRemote returns the snapshots that would go with a remote. Another remote's backup does not keep one in the catalogue.
+// OnlyOnRemote returns the snapshots that would be lost with the named backup remote. A copy in another remote's backup does not count.
 func (s *State) OnlyOnRemote(name string) (only []Snapshot) {
 	held := s.AllCopies("").Where(func(x Copy) bool { return x.Kind == CopySnapshot })
 	for i := range held {
-		held[i].InReach = held[i].InReach || s.Version < CopiesVersion // a node that was down counted then
+		held[i].InReach = held[i].InReach || s.Version < CopiesVersion // before CopiesVersion, copies on down nodes counted as reachable
 	}
 	for _, x := range held.LostWithout(func(x Copy) bool { return x.Remote == name && x.Node == "" }) {
 		only = append(only, *x.Snapshot)
@@ -46,17 +46,17 @@ func (s *State) OnlyOnRemote(name string) (only []Snapshot) {
 	return only
 }
 
-// IsAwaited reports whether a move, a restore or a take-over may need a snapshot at any moment.
+// IsAwaited reports whether a move, a restore or a failover may need the snapshot at any moment.
 func (s *State) IsAwaited(snap Snapshot) bool { return s.Custody.At(snap.CustodyKey()).needs(snap) }
 
-func (s *State) canHold(remote string) bool {
+func (s *State) canEvictToRemote(remote string) bool {
 	return s.Version >= EvictionVersion && s.Remotes.Has(remote)
 }
 
-// withFirstHolder returns a new snapshot as held by the remote that it was streamed to, or else by its node. That node may just
-// be evicting the same content, so a remote that has it counts too.
-func withFirstHolder(s *State, snap Snapshot) Snapshot {
-	if snap.Holders = nil; !s.canHold(snap.Remote) {
+// withInitialLocation returns a new snapshot with its location set: the remote that it was streamed to, or else its node. The node may be evicting
+// identical content right now, so a remote that has that content is recorded too.
+func withInitialLocation(s *State, snap Snapshot) Snapshot {
+	if snap.Holders = nil; !s.canEvictToRemote(snap.Remote) {
 		same, _ := s.lastSnapshot(snap.CustodyKey(), snap.sameContent)
 		snap.Holders, snap.Remote = []string{snap.Node}, same.Remote
 	}
@@ -66,7 +66,7 @@ func withFirstHolder(s *State, snap Snapshot) Snapshot {
 func (t *tx) evictSnapshot(c EvictSnapshot) Result {
 	snap, kept := t.s.Snapshots.Get(c.Key)
 	switch r := t.s.Remotes.At(c.Remote); {
-	case !t.s.canHold(c.Remote) || !r.Writable() || r.Claim == 0 || r.Claim != c.Claim:
+	case !t.s.canEvictToRemote(c.Remote) || !r.Writable() || r.Claim == 0 || r.Claim != c.Claim:
 		return refuse(ErrStale, "the claim on remote %.80q has ended", c.Remote)
 	case !kept || snap.ID != c.ID:
 		return refuse(ErrStale, "the snapshot has been dropped")
@@ -79,13 +79,13 @@ func (t *tx) evictSnapshot(c EvictSnapshot) Result {
 }
 
 func (t *tx) writeOffSnapshots(c WriteOffSnapshots) Result {
-	if !t.s.canHold(c.Remote) {
+	if !t.s.canEvictToRemote(c.Remote) {
 		return refuse(ErrUnknown, "there is no remote %.80q", c.Remote)
 	}
-	return t.releaseFromRemote(slices.DeleteFunc(t.s.OnRemote(c.Remote), func(snap Snapshot) bool { return !slices.Contains(c.Keys, snap.Key()) }))
+	return t.removeSnapshotsFromRemote(slices.DeleteFunc(t.s.OnRemote(c.Remote), func(snap Snapshot) bool { return !slices.Contains(c.Keys, snap.Key()) }))
 }
 
-func (t *tx) releaseFromRemote(snaps []Snapshot) Result {
+func (t *tx) removeSnapshotsFromRemote(snaps []Snapshot) Result {
 	after := t.s.Snapshots
 	for _, snap := range snaps {
 		switch snap.Remote = ""; {

@@ -6,49 +6,49 @@ import (
 	"time"
 )
 
-// Attempt is a take-over whose service has not become active yet. No write has been acknowledged on its timeline, so it
-// can be given up for another copy, or for the data on the old node.
+// Attempt is a take-over (failover from a snapshot) whose service is not active yet. No write has been acknowledged on its timeline, so it can still
+// be abandoned in favour of another snapshot, or of the data on the old node.
 type Attempt struct {
 	Timeline string    `cbor:"1,keyasint"`
-	Snapshot uint64    `cbor:"2,keyasint"` // generation of the copy that is being tried
-	First    uint64    `cbor:"3,keyasint"` // generation of the copy that was tried first
-	At       time.Time `cbor:"4,keyasint"` // of the take-over
+	Snapshot uint64    `cbor:"2,keyasint"` // number of the snapshot that is being tried
+	First    uint64    `cbor:"3,keyasint"` // number of the snapshot that was tried first
+	At       time.Time `cbor:"4,keyasint"` // when the failover began
 
-	// From is the old node, and OldTimeline and OldUsed are of its custody. Overwritten says that a restore has begun there since.
+	// From is the old node, and OldTimeline and OldUsed come from its Custody record. Overwritten is set once a restore has begun on that node.
 	From        string `cbor:"5,keyasint"`
 	OldTimeline string `cbor:"6,keyasint,omitempty"`
 	OldUsed     bool   `cbor:"7,keyasint,omitempty"`
 	Overwritten bool   `cbor:"8,keyasint,omitempty"`
 
-	Manual bool `cbor:"9,keyasint,omitempty"`  // a person asked for it
-	Final  bool `cbor:"10,keyasint,omitempty"` // no other copy is tried
-	// To and Why are those of the last FallBack.
+	Manual bool `cbor:"9,keyasint,omitempty"`  // a user requested the failover
+	Final  bool `cbor:"10,keyasint,omitempty"` // no other snapshot will be tried after this one
+	// To and Why are copied from the latest FallBack command.
 	To  string `cbor:"11,keyasint,omitempty"`
 	Why string `cbor:"12,keyasint,omitempty"`
 
-	// Failed says that an instance has failed since the take-over. RejectedBy is the node that blames the present copy.
+	// Failed is set if an instance has failed since the failover began. RejectedBy is the node that found the current snapshot unloadable.
 	Failed     bool   `cbor:"13,keyasint,omitempty"`
 	RejectedBy string `cbor:"14,keyasint,omitempty"`
-	// RemoteFailed is that of the last report of a failure. Since Version 17.
+	// RemoteFailed is copied from the latest Report of a failure. Since Version 17.
 	RemoteFailed bool `cbor:"15,keyasint,omitempty" json:",omitempty"`
 }
 
-// TakingOver reports whether c.Attempt is under way. It is not while a deployment has the data on another timeline.
+// TakingOver reports whether the failover in c.Attempt is in progress. It is false while a deployment has put the data on another timeline.
 func (c Custody) TakingOver() bool {
 	return c.Attempt.Timeline != "" && c.Attempt.Timeline == c.Timeline
 }
 
-// MayReturnTo reports whether a take-over is under way, and node still has the data that it replaces.
+// MayReturnTo reports whether a failover away from node is in progress, and node's old data has not been overwritten.
 func (c Custody) MayReturnTo(node string) bool {
 	return c.TakingOver() && c.Attempt.From == node && !c.Attempt.Overwritten
 }
 
-// FallBack gives up the attempt of a take-over, for another attempt or for the data on the old node.
+// FallBack is the command that abandons a failover attempt, in favour of another snapshot or of the data on the old node.
 type FallBack struct {
 	Component string    `cbor:"1,keyasint"`           // key in State.Custody
-	Timeline  string    `cbor:"2,keyasint"`           // of the attempt
-	Snapshot  uint64    `cbor:"3,keyasint,omitempty"` // generation to try; 0: the old node gets custody back
-	To        string    `cbor:"4,keyasint,omitempty"` // the node that should try it; "": the same one
+	Timeline  string    `cbor:"2,keyasint"`           // timeline of the attempt to abandon
+	Snapshot  uint64    `cbor:"3,keyasint,omitempty"` // number of the snapshot to try next; 0 returns the data to the old node
+	To        string    `cbor:"4,keyasint,omitempty"` // the node for the next attempt; empty means the same node
 	Final     bool      `cbor:"5,keyasint,omitempty"`
 	Why       string    `cbor:"6,keyasint"`
 	At        time.Time `cbor:"7,keyasint"`
@@ -56,7 +56,7 @@ type FallBack struct {
 
 func (FallBack) command() {}
 
-// CanFallBack returns "" if the command may be applied now, else why not.
+// CanFallBack returns the reason why the command cannot be applied now, or "" if it can.
 func CanFallBack(s *State, c FallBack) string {
 	held := s.Custody.At(c.Component)
 	if !held.TakingOver() || held.Timeline != c.Timeline {
@@ -66,7 +66,7 @@ func CanFallBack(s *State, c FallBack) string {
 	old := held.Attempt.From
 	for _, r := range s.ServiceInstances(system, service) {
 		switch {
-		case r.Phase == Starting: // its report would bring custody
+		case r.Phase == Starting: // reporting this instance as active would make its node the owner of the data
 			return fmt.Sprintf("%s on %s is starting", service, s.NodeName(r.Node))
 		case !r.Obsolete && r.Managed && r.Node != old && r.Spec.Timeline != held.Timeline:
 			return "the generation has not been adapted to it yet"
@@ -81,14 +81,14 @@ func CanFallBack(s *State, c FallBack) string {
 	return ""
 }
 
-// fallBack gives no lease back: the old node claims its start like any other, through the gates.
+// fallBack applies a FallBack. It does not return the lease to the old node, which must pass the usual preconditions to start the service.
 func (t *tx) fallBack(c FallBack) Result {
 	if why := CanFallBack(t.s, c); why != "" {
 		return refuse(ErrStale, "%s", why)
 	}
 	a := t.s.Custody.At(c.Component).Attempt
 	system, service, container := SplitCustodyKey(c.Component)
-	dropTimeline(t.s, c.Component, a.Timeline)
+	dropTimelineSnapshots(t.s, c.Component, a.Timeline)
 	if c.Snapshot == 0 {
 		putCustody(t.s, c.Component, Custody{Node: a.From, Epoch: t.index, Timeline: a.OldTimeline, Used: a.OldUsed})
 		forgetLoss(t.s, c.Component, a.From)
@@ -96,31 +96,31 @@ func (t *tx) fallBack(c FallBack) Result {
 	}
 	a.To, a.Why, a.Final, a.Failed, a.RejectedBy = c.To, cut(c.Why, MaxOutput), c.Final, true, ""
 	a.RemoteFailed = false
-	snap := t.fetchable(t.s.Snapshots.At(SnapshotKey(system, service, container, c.Snapshot)))
+	snap := t.pinBackupCopy(t.s.Snapshots.At(SnapshotKey(system, service, container, c.Snapshot)))
 	t.rebaseLoss(a, snap)
-	return t.attempt(a, snap, c.At)
+	return t.beginTakeOverAttempt(a, snap, c.At)
 }
 
-// firstAttempt returns the attempt that replaces a node's custody with a snapshot.
-func firstAttempt(held Custody, node string, snap Snapshot, at time.Time) Attempt {
+// newTakeOverAttempt returns the first Attempt of a failover that replaces the data on node with snap.
+func newTakeOverAttempt(held Custody, node string, snap Snapshot, at time.Time) Attempt {
 	a := Attempt{First: snap.Generation, At: at, From: node, OldTimeline: held.Timeline, OldUsed: held.Used}
-	a.Overwritten = IsMirror(held.Carrier) // the disk ends with its last state, so there is no way back
+	a.Overwritten = IsMirror(held.Carrier) // a mirror is deleted with its last volume, so the old data cannot be used again
 	return a
 }
 
-// attempt gives custody to a snapshot, on a new timeline.
-func (t *tx) attempt(a Attempt, snap Snapshot, at time.Time) Result {
+// beginTakeOverAttempt makes a snapshot the authoritative copy of the data (custody), on a new timeline.
+func (t *tx) beginTakeOverAttempt(a Attempt, snap Snapshot, at time.Time) Result {
 	a.Timeline, a.Snapshot = TakenOver(t.index, snap), snap.Generation
-	if t.s.Version >= CopiesVersion { // the age of the data limits the next take-over
+	if t.s.Version >= CopiesVersion { // record the snapshot's time, because the age of the data limits the next failover
 		at = snap.At
 	}
 	setCustody(t.s, snap.CustodyKey(), Custody{Snapshot: snap.ID, Epoch: t.index, Timeline: a.Timeline, Attempt: a}, at)
 	return Result{Value: a.Timeline}
 }
 
-// dropTimeline removes the entries with which an attempt's timeline began, so that neither a restore nor a rollback takes
-// them for the newest data. The entry that they repeat gets their holders.
-func dropTimeline(s *State, component, timeline string) {
+// dropTimelineSnapshots deletes the snapshot entries of an abandoned timeline, so that no restore or rollback mistakes them for the newest data.
+// Their holders are added to the original entry with the same id.
+func dropTimelineSnapshots(s *State, component, timeline string) {
 	for _, again := range slices.Backward(s.ComponentSnapshots(component)) {
 		if again.Timeline != timeline {
 			continue
@@ -135,8 +135,8 @@ func dropTimeline(s *State, component, timeline string) {
 	}
 }
 
-// noteAttempt records what the new phase of r means for a take-over of its state.
-func noteAttempt(s *State, r Instance, failure Report) {
+// updateTakeOverAttempt records how the new phase of r affects a failover of its data that is in progress.
+func updateTakeOverAttempt(s *State, r Instance, failure Report) {
 	if !r.Managed {
 		return
 	}
@@ -159,14 +159,14 @@ func noteAttempt(s *State, r Instance, failure Report) {
 	putCustody(s, r.CustodyKey(), c)
 }
 
-// predatesTakeOver reports whether r was composed before the take-over that is under way, as the target of a move. If r became active,
-// its successor would load the copy again, over r's writes.
+// predatesTakeOver reports whether r was planned as the target of a move before the current failover began. If r became active, its successor would
+// load the snapshot again and overwrite r's writes.
 func predatesTakeOver(s *State, r InstanceSpec) bool {
 	c := s.Custody.At(r.CustodyKey())
 	return s.Version >= CopiesVersion && c.TakingOver() && r.Spec.Timeline != c.Timeline
 }
 
-// Abandoned reports whether r was composed for a take-over whose timeline the data have left. The next adaptation replaces it.
+// Abandoned reports whether r was planned for a failover attempt that has since been given up. The leader's next replanning replaces r.
 func Abandoned(s *State, r InstanceSpec) bool {
 	return s.Version >= FallBackVersion && WasTakenOver(r.Spec.Timeline) && r.Spec.Timeline != s.Custody.At(r.CustodyKey()).NextTimeline()
 }

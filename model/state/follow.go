@@ -6,18 +6,18 @@ import (
 	"strings"
 )
 
-// An instance follows a dependency if it reaches that by name or by virtual address, wherever it runs. DependsOn names
-// one place all the same, so the gates order starts and stops as for any dependent. But the node of that place is not in
-// the key: a generation that moves the dependency rewires the follower, which keeps running.
+// An instance "follows" a dependency if it connects to it by name or virtual address, wherever the dependency runs. DependsOn still names one
+// placement, so starts and stops are ordered as for any dependent. But the node of that placement is not hashed into the instance's key, so a
+// generation that moves the dependency only updates (rewires) the dependent, which keeps running.
 
-// Rewire gives an instance that stays another Network, or other places of the services that it follows.
+// Rewire updates the network settings of a running instance, or the placements of the dependencies that it reaches by name, without a restart.
 type Rewire struct {
 	Instance  string   `cbor:"1,keyasint"`
 	Network   *Network `cbor:"2,keyasint,omitempty"`
 	DependsOn []string `cbor:"3,keyasint,omitempty"`
 }
 
-func (t *tx) rewire(all []Rewire) {
+func (t *tx) applyRewires(all []Rewire) {
 	for _, w := range all {
 		r, ok := t.s.Instances.Get(w.Instance)
 		if !ok || t.s.Version < NetworkVersion {
@@ -31,7 +31,7 @@ func (t *tx) rewire(all []Rewire) {
 	}
 }
 
-// Followed returns the service of an entry of DependsOn, and whether the instance follows it.
+// Followed returns the service that an entry of DependsOn names, and whether the instance reaches that service by name or virtual address.
 func (r InstanceSpec) Followed(on string) (service string, follows bool) {
 	if len(r.Follows) == 0 {
 		return "", false
@@ -40,7 +40,7 @@ func (r InstanceSpec) Followed(on string) (service string, follows bool) {
 	return service, slices.Contains(r.Follows, service)
 }
 
-// FixedDependencies returns what no Rewire changes of DependsOn: the followed places lack their node.
+// FixedDependencies returns DependsOn without the parts that a Rewire can change: the nodes of the dependencies that are reached by name.
 func (r InstanceSpec) FixedDependencies() []string {
 	if len(r.Follows) == 0 {
 		return r.DependsOn
@@ -48,33 +48,33 @@ func (r InstanceSpec) FixedDependencies() []string {
 	fixed := slices.Clone(r.DependsOn)
 	for i, on := range fixed {
 		if _, follows := r.Followed(on); follows {
-			fixed[i] = withoutNode(on)
+			fixed[i] = placeKeyWithoutNode(on)
 		}
 	}
 	return fixed
 }
 
-func withoutNode(place string) string {
+func placeKeyWithoutNode(place string) string {
 	system, service, node, _, _ := SplitPlace(place)
-	prefix := placesOf(system, service)
+	prefix := placeKeyPrefix(system, service)
 	return prefix + strings.TrimPrefix(place, prefix+node)
 }
 
-// placesOf returns the prefix of all places of a service.
-func placesOf(system, service string) string { return placeMark + system + "/" + service + "/" }
+// placeKeyPrefix returns the prefix shared by all placement keys of a service.
+func placeKeyPrefix(system, service string) string { return placeMark + system + "/" + service + "/" }
 
-// mustNotReach reports whether r follows the service of d, whose data were migrated or restored since r was made. After a
-// take-over it may serve until it is replaced.
-func mustNotReach(r, d *Instance) bool {
+// isIncompatibleWithData reports whether r connects by name to the service of d, whose data was migrated or restored after r was planned. A failover
+// does not count: r may then serve until it is replaced.
+func isIncompatibleWithData(r, d *Instance) bool {
 	return d.Managed && !d.Obsolete && slices.Contains(r.Follows, d.Service) && !WasTakenOver(d.Spec.Timeline) &&
-		!slices.Contains(r.FixedDependencies(), withoutNode(d.Place()))
+		!slices.Contains(r.FixedDependencies(), placeKeyWithoutNode(d.Place()))
 }
 
-// followsOtherData reports whether r must not reach the newest instance of a service that it follows.
-func followsOtherData(s *State, r Instance) bool {
+// hasIncompatibleDependency reports whether a service that r connects to by name has had its data migrated or restored since r was planned.
+func hasIncompatibleDependency(s *State, r Instance) bool {
 	for _, service := range r.Follows {
 		for d := range s.refsUnder(r.System + "/" + service + "/") {
-			if mustNotReach(&r, d) {
+			if isIncompatibleWithData(&r, d) {
 				return true
 			}
 		}
@@ -82,30 +82,30 @@ func followsOtherData(s *State, r Instance) bool {
 	return false
 }
 
-// noOutdatedFollower holds when nothing is alive that must not reach r. Mostly the stop of r's predecessor has waited for
-// that already, but not if the timeline changed during a move.
-func noOutdatedFollower(s *State, r Instance) string {
+// gateNoOutdatedClient blocks the start of r while a client that expects r's earlier data is still running. Usually the stop of r's predecessor has
+// already waited for such clients, but not if the timeline changed during a move.
+func gateNoOutdatedClient(s *State, r Instance) string {
 	if !r.Managed || s.Version < NetworkVersion {
 		return ""
 	}
-	for k := range s.Dependents.Prefix(placesOf(r.System, r.Service)) {
-		if u := s.Instances.Ref(k[strings.LastIndexByte(k, '|')+1:]); u != nil && u.Phase.Alive() && mustNotReach(u, &r) {
+	for k := range s.Dependents.Prefix(placeKeyPrefix(r.System, r.Service)) {
+		if u := s.Instances.Ref(k[strings.LastIndexByte(k, '|')+1:]); u != nil && u.Phase.Alive() && isIncompatibleWithData(u, &r) {
 			return fmt.Sprintf("%s uses its earlier data and is %s", u.Service, u.Phase)
 		}
 	}
 	return ""
 }
 
-// hasActiveFollower reports whether a client reaches r as soon as r is active.
-func hasActiveFollower(s *State, r Instance) bool {
+// hasActiveClientByName reports whether an active instance connects to r's service by name, and so reaches r as soon as r is active.
+func hasActiveClientByName(s *State, r Instance) bool {
 	return slices.ContainsFunc(s.UsersOf(r.InstanceSpec), func(key string) bool {
 		u := s.Instances.Ref(key)
 		return u != nil && u.Phase == Active && slices.Contains(u.Follows, r.Service)
 	})
 }
 
-// awaitsMove reports whether a service that r follows has no instance that answers.
-func awaitsMove(s *State, r Instance) bool {
+// isWaitingForDependency reports whether a service that r connects to by name has no instance that accepts connections.
+func isWaitingForDependency(s *State, r Instance) bool {
 	return slices.ContainsFunc(r.Follows, func(service string) bool {
 		return !slices.ContainsFunc(s.ServiceInstances(r.System, service), Instance.Answers)
 	})

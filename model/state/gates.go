@@ -19,7 +19,7 @@ func CanStart(s *State, r Instance) string {
 	if why := generationOpened(s, r.System); why != "" && r.Phase != Sleeping { // a sleeping instance is not new, so it need not wait
 		return why
 	}
-	for _, check := range []func(*State, Instance) string{dependenciesActive, afterActive, placeFree, portsFree, noOtherHolder, noRivalHolder, custodyHere, noOutdatedFollower, noFormerWriter, itsTurn} {
+	for _, check := range []func(*State, Instance) string{dependenciesActive, afterActive, placeFree, portsFree, noOtherHolder, gateNoOtherVolumeOwner, custodyHere, gateNoOutdatedClient, gateNoOldMountWriter, itsTurn} {
 		if why := check(s, r); why != "" {
 			return why
 		}
@@ -104,7 +104,7 @@ func dependenciesActive(s *State, r Instance) string {
 		if !ok {
 			return "a dependency is gone"
 		}
-		if d.Phase != Active && !(r.Phase == Sleeping && servedInPlace(s, on)) && !doesWithout(s, r, d) && !startsWithout(s, &r, &d) {
+		if d.Phase != Active && !(r.Phase == Sleeping && servedInPlace(s, on)) && !doesWithout(s, r, d) && !mayStartBeforeDependency(s, &r, &d) {
 			return fmt.Sprintf("%s on %s is %s", d.Service, s.NodeName(d.Node), d.Phase)
 		}
 	}
@@ -175,7 +175,7 @@ func noOtherHolder(s *State, r Instance) string {
 			return fmt.Sprintf("%s on %s may still be running", o.Service, s.NodeName(o.Node))
 		}
 	}
-	return leaseFree(s, r)
+	return gateLeaseFree(s, r)
 }
 
 // NodeName returns a node's name, or the beginning of its id when it is not a member any more.

@@ -1,10 +1,9 @@
 package state
 
-// AttrListen is the address on which a node's services listen, if its Host is on none of its interfaces (1:1 NAT). Other
-// nodes do not have the attribute.
+// AttrListen is the node attribute with the address on which services listen. It is set only if the node's Host is not a local address (1:1 NAT).
 const AttrListen = "isonomia_listen"
 
-// listenVersion is the first version at which every node composes with AttrListen.
+// listenVersion is the first State version in which every node uses AttrListen when it plans a deployment.
 const listenVersion = 6
 
 // ListenHost returns the address on which the services of a node listen, and at which they reach each other.

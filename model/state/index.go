@@ -29,7 +29,7 @@ func Reindex(s *State) {
 
 // putInstance stores an instance as it is.
 func putInstance(s *State, r Instance) {
-	rememberPorts(s, s.Instances.Ref(r.Key))
+	recordKnownPorts(s, s.Instances.Ref(r.Key))
 	if r.Moving() {
 		s.Moving = s.Moving.Set(r.Key, struct{}{})
 	} else {

@@ -8,21 +8,21 @@ import (
 
 // Ingress publishes services of a system under host names. Since Version 9.
 type Ingress struct {
-	// Hosts are in lower case and in ASCII, and may begin with "*." for one label. The first one names the ingress.
+	// Hosts are lower-case ASCII host names. A leading "*." matches one DNS label. The first host is the name of the ingress.
 	Hosts []string `cbor:"1,keyasint" json:"hosts"`
-	// Paths has the longest prefix first. Each is complete: it inherits nothing.
+	// Paths is sorted with the longest prefix first. Each path has all its settings, and inherits none from shorter prefixes.
 	Paths []IngressPath `cbor:"2,keyasint" json:"paths"`
 	TLS   IngressTLS    `cbor:"3,keyasint" json:"tls"`
-	// Nodes has the names of the nodes that serve it; none = all.
+	// Nodes names the nodes that serve the ingress. Empty means all nodes.
 	Nodes []string `cbor:"4,keyasint,omitempty" json:"nodes,omitempty"`
-	// TrustedProxies are the networks of balancers that may name the client: by X-Forwarded-For or, with ProxyProtocol, by that.
+	// TrustedProxies lists the networks of load balancers that may report the client's address, by X-Forwarded-For or ProxyProtocol.
 	TrustedProxies []string `cbor:"5,keyasint,omitempty" json:"trusted_proxies,omitempty"`
 	ProxyProtocol  bool     `cbor:"6,keyasint,omitempty" json:"proxy_protocol,omitempty"`
 
 	Maintenance Maintenance `cbor:"7,keyasint,omitzero" json:"maintenance,omitzero"`
 
 	DNS *IngressDNS `cbor:"8,keyasint,omitempty" json:"dns,omitempty"`
-	// Floating has the sorted addresses that follow a node which can serve it. Since AddressVersion.
+	// Floating lists, sorted, the floating IP addresses that are moved to a node that can serve the ingress. Since AddressVersion.
 	Floating []string `cbor:"9,keyasint,omitempty" json:"floating_addresses,omitempty"`
 	// Hairpin is empty in an ingress that was deployed before ProxyOptionsVersion, and then counts as off.
 	Hairpin Hairpin `cbor:"10,keyasint,omitempty" json:"hairpin,omitempty"`
@@ -34,41 +34,41 @@ type IngressPath struct {
 	StripPrefix bool             `cbor:"2,keyasint,omitempty" json:"strip_prefix,omitempty"`
 	Backends    []IngressBackend `cbor:"3,keyasint,omitempty" json:"backends,omitempty"`
 	Protocol    UpstreamProtocol `cbor:"4,keyasint,omitempty" json:"protocol,omitempty"`
-	// Redirect is a URL or a path. What follows Prefix in the request is appended to it.
+	// Redirect is the target URL or path of a redirect. The part of the request path after Prefix is appended to it.
 	Redirect       string            `cbor:"5,keyasint,omitempty" json:"redirect,omitempty"`
 	RedirectStatus int               `cbor:"6,keyasint,omitempty" json:"redirect_status,omitempty"`
-	Allow          []string          `cbor:"7,keyasint,omitempty" json:"allow,omitempty"`      // networks of clients; none = all
-	BasicAuth      map[string]string `cbor:"8,keyasint,omitempty" json:"basic_auth,omitempty"` // user -> name of the secret
-	Headers        map[string]string `cbor:"9,keyasint,omitempty" json:"headers,omitempty"`    // of responses; "" removes one
-	MaxBody        int64             `cbor:"10,keyasint,omitempty" json:"max_body,omitempty"`  // bytes; 0 = no limit
+	Allow          []string          `cbor:"7,keyasint,omitempty" json:"allow,omitempty"`      // client networks that may connect; empty means all
+	BasicAuth      map[string]string `cbor:"8,keyasint,omitempty" json:"basic_auth,omitempty"` // maps a user name to the secret that has the password
+	Headers        map[string]string `cbor:"9,keyasint,omitempty" json:"headers,omitempty"`    // response headers to set; an empty value removes the header
+	MaxBody        int64             `cbor:"10,keyasint,omitempty" json:"max_body,omitempty"`  // in bytes; 0 means no limit
 	IdleTimeout    time.Duration     `cbor:"11,keyasint,omitempty" json:"idle_timeout,omitempty"`
 
-	// The rest is there since ProxyOptionsVersion.
+	// The following fields exist since ProxyOptionsVersion.
 
-	Exact          bool              `cbor:"12,keyasint,omitempty" json:"exact,omitempty"` // Prefix is the whole path, and may end with a slash
+	Exact          bool              `cbor:"12,keyasint,omitempty" json:"exact,omitempty"` // Prefix must match the whole path, and may end with a slash
 	Affinity       Affinity          `cbor:"13,keyasint,omitempty" json:"affinity,omitempty"`
 	Compress       bool              `cbor:"14,keyasint,omitempty" json:"compress,omitempty"`
-	BufferRequests int64             `cbor:"15,keyasint,omitempty" json:"buffer_requests,omitempty"` // bytes; 0 = bodies are streamed
-	RequestHeaders map[string]string `cbor:"16,keyasint,omitempty" json:"request_headers,omitempty"` // "" removes one
+	BufferRequests int64             `cbor:"15,keyasint,omitempty" json:"buffer_requests,omitempty"` // in bytes; 0 streams request bodies without buffering
+	RequestHeaders map[string]string `cbor:"16,keyasint,omitempty" json:"request_headers,omitempty"` // an empty value removes the header
 	Auth           *ForwardAuth      `cbor:"17,keyasint,omitempty" json:"forward_auth,omitempty"`
-	Files          *IngressFiles     `cbor:"18,keyasint,omitempty" json:"files,omitempty"`    // of the package that is the only backend
+	Files          *IngressFiles     `cbor:"18,keyasint,omitempty" json:"files,omitempty"`    // static files to serve from the package that is the only backend
 	Upstream       string            `cbor:"19,keyasint,omitempty" json:"upstream,omitempty"` // HOST:PORT of a server outside the system
 	UpstreamTLS    *UpstreamTLS      `cbor:"20,keyasint,omitempty" json:"upstream_tls,omitempty"`
 
-	// The rest is there since ApplicationVersion.
+	// The following fields exist since ApplicationVersion.
 
-	BufferUploads bool `cbor:"21,keyasint,omitempty" json:"buffer_uploads,omitempty"` // the service gets a request once its body has arrived
-	MaxRequests   int  `cbor:"22,keyasint,omitempty" json:"max_requests,omitempty"`   // in progress at one instance; 0 = no limit
+	BufferUploads bool `cbor:"21,keyasint,omitempty" json:"buffer_uploads,omitempty"` // forward a request only after its whole body has arrived
+	MaxRequests   int  `cbor:"22,keyasint,omitempty" json:"max_requests,omitempty"`   // limit of concurrent requests per instance; 0 means no limit
 }
 
 // IngressBackend is a port of a service, with its share of the requests.
 type IngressBackend struct {
 	Service string `cbor:"1,keyasint" json:"service"`
-	Port    string `cbor:"2,keyasint" json:"port"`   // "" for a package, whose files are served
+	Port    string `cbor:"2,keyasint" json:"port"`   // empty if the backend is a package of static files
 	Weight  int    `cbor:"3,keyasint" json:"weight"` // at least 1
 }
 
-// UpstreamProtocol is what the ingress speaks to a service.
+// UpstreamProtocol is the protocol with which the ingress forwards requests to a service.
 type UpstreamProtocol string
 
 // Upstream protocols.
@@ -81,8 +81,8 @@ const (
 // Maintenance is the page that an ingress shows in place of its services.
 type Maintenance struct {
 	On    bool     `cbor:"1,keyasint,omitempty" json:"on,omitempty"`
-	Page  string   `cbor:"2,keyasint,omitempty" json:"page,omitempty"` // HTML; "" = the built-in page
-	Allow []string `cbor:"3,keyasint" json:"allow,omitempty"`          // networks that still reach the services
+	Page  string   `cbor:"2,keyasint,omitempty" json:"page,omitempty"` // HTML; empty selects the built-in page
+	Allow []string `cbor:"3,keyasint" json:"allow,omitempty"`          // client networks that bypass the page and still reach the services
 }
 
 // TLSMode says where the certificates of an ingress come from.
@@ -90,25 +90,25 @@ type TLSMode string
 
 // TLS modes.
 const (
-	TLSAuto  TLSMode = "auto"  // ACME
-	TLSLocal TLSMode = "local" // the cluster's local CA
-	TLSOwn   TLSMode = "own"   // secrets
+	TLSAuto  TLSMode = "auto"  // certificates come from an ACME CA
+	TLSLocal TLSMode = "local" // certificates come from the cluster's local CA
+	TLSOwn   TLSMode = "own"   // the user supplies the certificate and key as secrets
 	TLSOff   TLSMode = "off"   // plain HTTP
 )
 
 // IngressTLS says how an ingress gets its certificates.
 type IngressTLS struct {
 	Mode TLSMode `cbor:"1,keyasint" json:"mode"`
-	// Certificate and Key name the secrets of TLSOwn, which hold PEM.
+	// Certificate and Key name the secrets that contain the PEM certificate and key in the mode TLSOwn.
 	Certificate string `cbor:"2,keyasint,omitempty" json:"certificate,omitempty"`
 	Key         string `cbor:"3,keyasint,omitempty" json:"key,omitempty"`
-	// DNSHook names the hook that writes the records of DNS-01; "" = HTTP-01.
+	// DNSHook names the hook program that writes DNS-01 challenge records. If empty, the HTTP-01 challenge is used.
 	DNSHook string `cbor:"4,keyasint,omitempty" json:"dns_hook,omitempty"`
-	// DNSEnv is the hook's environment. SecretPlaceholder stands for secrets, which only managers get.
+	// DNSEnv is the hook's environment. Secrets appear in it as a SecretPlaceholder, which only managers can resolve.
 	DNSEnv map[string]string `cbor:"5,keyasint,omitempty" json:"dns_env,omitempty"`
 }
 
-// Name returns the first host.
+// Name returns the name of the ingress, which is its first host name.
 func (in Ingress) Name() string { return in.Hosts[0] }
 
 // Serves reports whether the node answers requests for an ingress of a system, and so receives its TLS keys and passwords.
@@ -121,7 +121,7 @@ func (n Node) Serves(system string, in Ingress) bool {
 // Deprecated: An ingress does not know its system, so the result is always false for a dedicated worker. Use Node.Serves.
 func (in Ingress) ServedBy(n Node) bool { return n.Serves("", in) }
 
-// Backends returns the backends of all paths, and the services that authenticate their visitors.
+// Backends returns the backends of all paths, including the services that authenticate clients (ForwardAuth).
 func (in Ingress) Backends() (all []IngressBackend) {
 	for _, p := range in.Paths {
 		all = append(all, p.Backends...)
@@ -132,8 +132,8 @@ func (in Ingress) Backends() (all []IngressBackend) {
 	return all
 }
 
-// servingSecrets returns the secrets that the serving nodes need. Those of TLS are for the leader.
-func (in Ingress) servingSecrets() (names []string) {
+// basicAuthSecrets returns the password secrets, which the nodes that serve the ingress need. TLS secrets are read only by the leader.
+func (in Ingress) basicAuthSecrets() (names []string) {
 	for _, p := range in.Paths {
 		names = slices.AppendSeq(names, maps.Values(p.BasicAuth))
 	}
@@ -142,7 +142,7 @@ func (in Ingress) servingSecrets() (names []string) {
 
 // Secrets returns the sorted names of the secrets that the ingress uses.
 func (in Ingress) Secrets() []string {
-	names := in.servingSecrets()
+	names := in.basicAuthSecrets()
 	if in.TLS.Mode == TLSOwn {
 		names = append(names, in.TLS.Certificate, in.TLS.Key)
 	}
@@ -156,8 +156,8 @@ func (in Ingress) Secrets() []string {
 	return slices.Compact(names)
 }
 
-// HasPasswords reports whether a path of the ingress asks for one.
-func (in Ingress) HasPasswords() bool { return len(in.servingSecrets()) > 0 }
+// HasPasswords reports whether any path of the ingress requires basic authentication.
+func (in Ingress) HasPasswords() bool { return len(in.basicAuthSecrets()) > 0 }
 
 // IngressesUsing returns the sorted names of the system's ingresses that use a secret.
 func (sys System) IngressesUsing(secret string) (names []string) {
@@ -170,12 +170,12 @@ func (sys System) IngressesUsing(secret string) (names []string) {
 	return slices.Compact(names)
 }
 
-// UnsealedIngressSecrets is UnsealedSecrets for the nodes that serve ingresses.
+// UnsealedIngressSecrets returns the ingress passwords that are not yet encrypted for a node that serves the ingress. See UnsealedSecrets.
 func UnsealedIngressSecrets(s *State) (missing []SecretSeal) {
 	for _, sys := range s.Systems.All() {
 		users := map[string][]Ingress{}
 		for _, in := range sys.AllIngresses() {
-			for _, name := range in.servingSecrets() {
+			for _, name := range in.basicAuthSecrets() {
 				users[name] = append(users[name], in)
 			}
 		}
@@ -191,7 +191,7 @@ func UnsealedIngressSecrets(s *State) (missing []SecretSeal) {
 	return missing
 }
 
-// IngressSecret returns the newest version of a secret that a node can read. A new value needs no deployment.
+// IngressSecret returns the newest version of a secret that a node can decrypt. An ingress thus uses a new value without a deployment.
 func (s *State) IngressSecret(system, name, node string) (SecretVersion, bool) {
 	for _, v := range slices.Backward(s.Secrets.At(SecretKey(system, name)).Versions) {
 		if v.Box != nil && v.Readers[node] != nil {

@@ -5,15 +5,15 @@ import (
 	"slices"
 )
 
-// IngressConflict says that an ingress cannot have a host, or shares a port with a service.
+// IngressConflict describes an ingress whose host name belongs to another system, or whose port is reserved by a service.
 type IngressConflict struct {
 	System, Ingress string
-	// Host is claimed by the system Owner; "" for a conflict with Port.
+	// Host is the host name that the system Owner already uses. It is empty if the conflict is about Port.
 	Host, Owner string
 	Port        Reservation
 }
 
-// Describe words the conflict for an operator.
+// Describe returns a message for the user that explains the conflict.
 func (c IngressConflict) Describe(s *State) string {
 	if c.Host != "" {
 		return fmt.Sprintf("host %s belongs to system %s", c.Host, c.Owner)
@@ -25,17 +25,17 @@ func (c IngressConflict) Describe(s *State) string {
 	return fmt.Sprintf("ingress %s of system %s and service %s of system %s both need port %d on %s", c.Ingress, c.System, c.Port.Service, c.Port.System, c.Port.Number, where)
 }
 
-// HostOwner returns the system that claims exactly this host; "" if none does.
+// HostOwner returns the system that has claimed exactly this host name, or "" if none has.
 func (s *State) HostOwner(host string) string {
 	for name, sys := range s.Systems.All() {
-		if _, claims := slices.BinarySearch(sys.published().Claimed, host); claims {
+		if _, claims := slices.BinarySearch(sys.ingressRecord().Claimed, host); claims {
 			return name
 		}
 	}
 	return ""
 }
 
-// FindIngressConflict checks a generation with these ingresses and these changes of reservations.
+// FindIngressConflict returns a host name or port conflict that deploying the wanted ingresses, with the given port reservations, would cause.
 func FindIngressConflict(s *State, system string, wanted []Ingress, reserve []Reservation, release []string) (IngressConflict, bool) {
 	for _, in := range wanted {
 		for _, host := range in.Hosts {
@@ -44,7 +44,7 @@ func FindIngressConflict(s *State, system string, wanted []Ingress, reserve []Re
 			}
 		}
 	}
-	kept := slices.DeleteFunc(webPortHolders(s), func(r Reservation) bool {
+	kept := slices.DeleteFunc(webPortReservations(s), func(r Reservation) bool {
 		return slices.Contains(release, r.Key()) || slices.ContainsFunc(reserve, func(n Reservation) bool { return n.Key() == r.Key() })
 	})
 	for _, r := range slices.Concat(kept, reserve) {
@@ -55,28 +55,28 @@ func FindIngressConflict(s *State, system string, wanted []Ingress, reserve []Re
 	return IngressConflict{}, false
 }
 
-// IngressAt finds an ingress that listens on a reserved port. wanted stands for the ingresses of system.
+// IngressAt finds an ingress that listens on the port reserved by r. For system, it checks wanted instead of the deployed ingresses.
 func IngressAt(s *State, system string, wanted []Ingress, r Reservation) (IngressConflict, bool) {
 	if r.Resource != "ports" || r.Number != HTTPPort && r.Number != HTTPSPort {
 		return IngressConflict{}, false
 	}
-	if name := occupant(s, system, wanted, r); name != "" {
+	if name := ingressUsingPort(s, system, wanted, r); name != "" {
 		return IngressConflict{System: system, Ingress: name, Port: r}, true
 	}
 	for _, other := range s.Systems.All() {
-		if name := occupant(s, other.Name, other.AllIngresses(), r); name != "" && other.Name != system {
+		if name := ingressUsingPort(s, other.Name, other.AllIngresses(), r); name != "" && other.Name != system {
 			return IngressConflict{System: other.Name, Ingress: name, Port: r}, true
 		}
 	}
 	return IngressConflict{}, false
 }
 
-func webPortHolders(s *State) []Reservation {
+func webPortReservations(s *State) []Reservation {
 	return append(s.NumberHolders("ports", HTTPPort, ""), s.NumberHolders("ports", HTTPSPort, "")...)
 }
 
-// occupant names the ingress that listens on a reservation of HTTPPort or HTTPSPort; "" = none.
-func occupant(s *State, system string, ingresses []Ingress, r Reservation) string {
+// ingressUsingPort returns the name of the ingress that listens on the HTTP or HTTPS port reserved by r, or "" if there is none.
+func ingressUsingPort(s *State, system string, ingresses []Ingress, r Reservation) string {
 	for _, in := range ingresses {
 		if (r.Number == HTTPPort || in.TLS.Mode != TLSOff) && (r.Node == "" || s.Nodes.At(r.Node).Serves(system, in)) {
 			return in.Name()
@@ -85,9 +85,9 @@ func occupant(s *State, system string, ingresses []Ingress, r Reservation) strin
 	return ""
 }
 
-// ingressTaken describes a conflict that arose since the proposer planned; "" = none. No repair is held up by one.
-func ingressTaken(s *State, p Pending) string {
-	wanted, changes := ingressesOf(s, p)
+// describeIngressConflict describes a conflict that arose after the generation was planned, or returns "". Conflicts never block automatic repairs.
+func describeIngressConflict(s *State, p Pending) string {
+	wanted, changes := pendingIngresses(s, p)
 	if p.Begin.Intent != 0 && len(changes) == 0 {
 		return ""
 	}

@@ -2,57 +2,57 @@ package state
 
 import "slices"
 
-// ProxyOptionsVersion is the first version with the options of this file: see Ingress.HasProxyOptions.
+// ProxyOptionsVersion is the first State version with the advanced ingress options that Ingress.HasProxyOptions lists.
 const ProxyOptionsVersion = 16
 
 // MaxBufferedRequest is the largest IngressPath.BufferRequests.
 const MaxBufferedRequest = 128 << 20
 
-// Affinity says what keeps a visitor with one instance; "" = nothing does.
+// Affinity selects how the ingress keeps sending a client to the same instance (sticky sessions). Empty means no affinity.
 type Affinity string
 
-// Affinities.
+// Values of Affinity.
 const (
 	AffinityCookie  Affinity = "cookie"
 	AffinityAddress Affinity = "address"
 )
 
-// Hairpin says whether the services of a system reach its hosts at a node, whatever DNS says.
+// Hairpin says whether a system's services reach its ingress host names directly at a cluster node, regardless of public DNS.
 type Hairpin string
 
 // The values of Hairpin.
 const (
-	HairpinAuto Hairpin = "auto" // if DNS leads to something that is neither a node nor a listed balancer
+	HairpinAuto Hairpin = "auto" // on if DNS points to an address that is neither a node nor a listed load balancer
 	HairpinOn   Hairpin = "on"
 	HairpinOff  Hairpin = "off"
 )
 
-// ForwardAuth names the server that admits or refuses each request: a port of a service, or an Upstream.
+// ForwardAuth names the authentication server that allows or denies each request: either a port of a service, or an external Upstream.
 type ForwardAuth struct {
 	Service  string `cbor:"1,keyasint,omitempty" json:"service,omitempty"`
 	Port     string `cbor:"2,keyasint,omitempty" json:"port,omitempty"`
 	Upstream string `cbor:"3,keyasint,omitempty" json:"upstream,omitempty"` // HOST:PORT
 	HTTPS    bool   `cbor:"4,keyasint,omitempty" json:"https,omitempty"`
-	URI      string `cbor:"5,keyasint" json:"uri"` // the path that is asked, with its query
-	// Headers has the canonical names of those that are copied from its answer into the request.
+	URI      string `cbor:"5,keyasint" json:"uri"` // path and query of the authentication request
+	// Headers lists the canonical names of the headers that are copied from the authentication response into the client's request.
 	Headers []string `cbor:"6,keyasint,omitempty" json:"headers,omitempty"`
 }
 
 // IngressFiles says which files of a package a path serves.
 type IngressFiles struct {
-	Root     string `cbor:"1,keyasint" json:"root"`                         // a directory or a file in the package; "." = all of it
-	At       string `cbor:"2,keyasint" json:"at"`                           // the prefix that stands for Root; the path may be below it
-	Fallback string `cbor:"3,keyasint,omitempty" json:"fallback,omitempty"` // the file in Root that stands in for missing ones
+	Root     string `cbor:"1,keyasint" json:"root"`                         // a directory or file in the package; "." is the whole package
+	At       string `cbor:"2,keyasint" json:"at"`                           // the URL prefix that maps to Root; the ingress path may be below it
+	Fallback string `cbor:"3,keyasint,omitempty" json:"fallback,omitempty"` // the file in Root that is served when the requested file is missing
 }
 
-// UpstreamTLS says how the certificate of a server is checked.
+// UpstreamTLS says how the ingress verifies the TLS certificate of a backend server.
 type UpstreamTLS struct {
 	Unverified bool   `cbor:"1,keyasint,omitempty" json:"unverified,omitempty"`
-	CA         string `cbor:"2,keyasint,omitempty" json:"ca,omitempty"`   // PEM; "" = the roots of the node
-	Name       string `cbor:"3,keyasint,omitempty" json:"name,omitempty"` // "" = that of the upstream or the service
+	CA         string `cbor:"2,keyasint,omitempty" json:"ca,omitempty"`   // PEM; empty uses the node's root certificates
+	Name       string `cbor:"3,keyasint,omitempty" json:"name,omitempty"` // expected server name; empty uses the name of the upstream or service
 }
 
-// Label tells the paths of an ingress apart.
+// Label returns a description of the path that is unique within its ingress.
 func (p IngressPath) Label() string {
 	if p.Exact {
 		return "exactly " + p.Prefix

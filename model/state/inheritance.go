@@ -5,8 +5,8 @@ import (
 	"time"
 )
 
-// DependsOn reports whether a component cannot go on as it is without a node: that has custody, or the last copy of the snapshot
-// that has.
+// DependsOn reports whether a component would lose its current data without node: the node owns the data, or has the last copy of the snapshot that
+// is authoritative during a move.
 func (s *State) DependsOn(component, node string) bool {
 	held := s.Custody.At(component)
 	if held.Node != "" || held.Snapshot == "" {
@@ -21,11 +21,11 @@ func (s *State) DependsOn(component, node string) bool {
 	if held.From == node || s.Version < CopiesVersion {
 		return held.From == node
 	}
-	return held.LostWith == "" && !s.hasFilesBesides(component, node)
+	return held.LostWith == "" && !s.hasFilesOnOtherNode(component, node)
 }
 
-// hasFilesBesides reports whether another member could start a component that is in transit, without its snapshot.
-func (s *State) hasFilesBesides(component, node string) bool {
+// hasFilesOnOtherNode reports whether a node other than the given one could start a component that is being moved, without loading its snapshot.
+func (s *State) hasFilesOnOtherNode(component, node string) bool {
 	held := s.Custody.At(component)
 	nodes := []string{held.From}
 	if held.MayReturnTo(held.Attempt.From) {
@@ -40,11 +40,11 @@ func (s *State) hasFilesBesides(component, node string) bool {
 	return slices.ContainsFunc(nodes, func(id string) bool { return id != node && s.Nodes.Has(id) })
 }
 
-// inherit passes each state that depended on a removed node to its best copy. was is that node's last record.
-func (t *tx) inherit(was Node, at time.Time) {
-	t.dropMirrorsOf(was.ID)
+// reassignDataOfRemovedNode hands each service's data that depended on a removed node to its best remaining copy. was is that node's last record.
+func (t *tx) reassignDataOfRemovedNode(was Node, at time.Time) {
+	t.dropMirrorsOnlyOnNode(was.ID)
 	asked := t.s
-	if t.s.Version >= ApplicationVersion { // all stores choose their moment before any has left
+	if t.s.Version >= ApplicationVersion { // choose from a copy of State, so that all services pick their snapshot group before any is reassigned
 		asked = new(*t.s)
 	}
 	for key, held := range t.s.Custody.All() {
@@ -54,11 +54,11 @@ func (t *tx) inherit(was Node, at time.Time) {
 		best, _ := asked.Successor(key, was.ID)
 		switch {
 		case best.IsReplica():
-			t.handOver(key, best.Node)
+			t.transferCustodyToReplica(key, best.Node)
 		case best.IsStored() && !best.NeedsRestore(key):
-			t.continueFrom(best, was.ID, at)
+			t.resumeFromSnapshot(best, was.ID, at)
 			if was.Saved[key] != best.Snapshot.Key() {
-				t.noteLoss(key, was.ID, *best.Snapshot, at)
+				t.recordDataLoss(key, was.ID, *best.Snapshot, at)
 			}
 		case t.s.Version < CopiesVersion, !best.NeedsRestore(key) && t.s.IsRebuiltFromDumps(key):
 			dropCustody(t.s, key)
@@ -68,23 +68,23 @@ func (t *tx) inherit(was Node, at time.Time) {
 	}
 }
 
-func (t *tx) continueFrom(best Copy, node string, at time.Time) {
+func (t *tx) resumeFromSnapshot(best Copy, node string, at time.Time) {
 	held := t.s.Custody.At(best.Component)
-	snap := t.fetchable(*best.Snapshot)
+	snap := t.pinBackupCopy(*best.Snapshot)
 	switch {
 	case best.Wanted:
 		setCustody(t.s, best.Component, Custody{Snapshot: snap.ID, Epoch: t.index, Timeline: held.Next}, at)
 	case t.s.Version < FallBackVersion:
 		putCustody(t.s, best.Component, Custody{Snapshot: snap.ID, Epoch: t.index, Timeline: snap.Timeline})
 	default:
-		a := firstAttempt(held, node, snap, at)
+		a := newTakeOverAttempt(held, node, snap, at)
 		a.Manual = true
-		t.attempt(a, snap, at)
+		t.beginTakeOverAttempt(a, snap, at)
 	}
 }
 
-// fetchable has a remote hold the data of a snapshot from now on, if only its backup has them within reach.
-func (t *tx) fetchable(snap Snapshot) Snapshot {
+// pinBackupCopy records a backup remote as a holder of the snapshot if the only reachable copy is in a backup there, so that nodes can fetch it.
+func (t *tx) pinBackupCopy(snap Snapshot) Snapshot {
 	if t.s.Version < CopiesVersion {
 		return snap
 	}
@@ -98,12 +98,12 @@ func (t *tx) fetchable(snap Snapshot) Snapshot {
 	return snap
 }
 
-// IsRebuiltFromDumps reports whether a server without a copy is made anew, because a database in it has a snapshot of its own.
+// IsRebuiltFromDumps reports whether a server that has lost all copies is recreated empty, because one of its databases has its own snapshot to load.
 func (s *State) IsRebuiltFromDumps(component string) bool {
-	return slices.ContainsFunc(s.Carried(component), s.hasOwnCopy)
+	return slices.ContainsFunc(s.Carried(component), s.databaseHasOwnCopy)
 }
 
-func (s *State) hasOwnCopy(database string) bool {
+func (s *State) databaseHasOwnCopy(database string) bool {
 	_, has := s.Successor(database, s.Custody.At(database).Node)
 	return has
 }

@@ -4,35 +4,36 @@ import (
 	"slices"
 )
 
-// KnownPort records that a published port has answered on a node, so the outside may know that address. It is written when
-// the instance there first changes, and lasts until a model without the port has settled. Since ApplicationVersion.
+// KnownPort records that a published port has been served on a node, so external clients may rely on that address. It is written at the next change
+// of the serving instance, and stays until a deployment without the port has succeeded. Since ApplicationVersion.
 type KnownPort struct {
 	System  string `cbor:"1,keyasint"`
 	Service string `cbor:"2,keyasint"`
 	Node    string `cbor:"3,keyasint"`
 	Number  int    `cbor:"4,keyasint"`
-	Closed  bool   `cbor:"5,keyasint,omitempty"` // only the node's own programs reached it
+	Closed  bool   `cbor:"5,keyasint,omitempty"` // the port was reachable only from programs on the node itself
 }
 
-// Key leaves out the service: of two that have had a number on a node, the later one keeps it.
+// Key returns the key in State.KnownPorts. It omits the service, so the last service to use a port number on a node replaces earlier ones.
 func (p KnownPort) Key() string { return NumberKey("ports", p.Number, p.Node) }
 
-// PublishedAt returns the name of the container's port that has this fixed number on its node; "" = none.
+// PublishedAt returns the name of the container port that is published at the given fixed port number on its node, or "".
 func (r InstanceSpec) PublishedAt(number int) string {
-	for name, has := range r.Spec.Ports { // no two have the same number
-		if has == number && r.publishes(name) {
+	for name, has := range r.Spec.Ports { // map order does not matter, because port numbers are unique
+		if has == number && r.isPublishedPort(name) {
 			return name
 		}
 	}
 	return ""
 }
 
-func (r *InstanceSpec) publishes(port string) bool {
+func (r *InstanceSpec) isPublishedPort(port string) bool {
 	return r.Spec.Scopes[port] == PortFixed && r.Spec.Sockets[port] == "" && r.HasNetworks()
 }
 
-// rememberPorts takes an instance as it was before a change, or nil. So it also sees those that an earlier release started.
-func rememberPorts(s *State, was *Instance) {
+// recordKnownPorts records the published ports of was: an instance as it was before a change, or nil. So it also covers instances that an earlier
+// release started.
+func recordKnownPorts(s *State, was *Instance) {
 	if s.Version < ApplicationVersion || was == nil {
 		return
 	}
@@ -41,18 +42,18 @@ func rememberPorts(s *State, was *Instance) {
 		return
 	}
 	for _, name := range SortedKeys(was.Spec.Ports) {
-		if was.publishes(name) {
+		if was.isPublishedPort(name) {
 			p := KnownPort{System: was.System, Service: was.Service, Node: was.Node, Number: was.Spec.Ports[name], Closed: was.Closes(name)}
 			s.KnownPorts = s.KnownPorts.Set(p.Key(), p)
 		}
 	}
 }
 
-// fixedNumbers has the numbers of a system's fixed ports, with the services that have reserved each.
-type fixedNumbers map[int][]string
+// servicesByFixedPort maps each fixed port number of a system to the services that have reserved it.
+type servicesByFixedPort map[int][]string
 
-func fixedNumbersOf(s *State, system string) fixedNumbers {
-	all := fixedNumbers{}
+func fixedPortsOfSystem(s *State, system string) servicesByFixedPort {
+	all := servicesByFixedPort{}
 	for _, r := range s.Reservations.Prefix(system + "/") {
 		if r.Scope == PortFixed {
 			all[r.Number] = append(all[r.Number], r.Service)
@@ -61,9 +62,9 @@ func fixedNumbersOf(s *State, system string) fixedNumbers {
 	return all
 }
 
-// passKnownPorts follows the numbers that a new model has taken from one service and given to another, as a rename does.
-func passKnownPorts(s *State, system string, before fixedNumbers) {
-	now := fixedNumbersOf(s, system)
+// transferKnownPorts updates State.KnownPorts when a deployment moves a port number from one service to another, as a rename does.
+func transferKnownPorts(s *State, system string, before servicesByFixedPort) {
+	now := fixedPortsOfSystem(s, system)
 	for key, p := range s.KnownPorts.All() {
 		if p.System != system || slices.Contains(now[p.Number], p.Service) {
 			continue
@@ -76,9 +77,9 @@ func passKnownPorts(s *State, system string, before fixedNumbers) {
 	}
 }
 
-// settleKnownPorts forgets the ports that a new model has dropped. Until it has settled, a rollback may need them.
-func settleKnownPorts(s *State, system string) {
-	now := fixedNumbersOf(s, system)
+// pruneKnownPorts deletes the known ports that a successful deployment no longer has. Until the deployment succeeds, a rollback may need them.
+func pruneKnownPorts(s *State, system string) {
+	now := fixedPortsOfSystem(s, system)
 	forgetKnownPorts(s, func(p KnownPort) bool { return p.System == system && !slices.Contains(now[p.Number], p.Service) })
 }
 

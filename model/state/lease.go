@@ -8,35 +8,34 @@ import (
 	"time"
 )
 
-// An exclusive instance runs under its node's lease of a few seconds, which is over once the node is fenced. Since
-// Version 6 a node can hold a longer lease for a service, and no other node starts that service meanwhile. So a short
-// outage of the cluster stops nothing.
+// An exclusive instance runs under its node's lease of a few seconds, which ends when the node is fenced. Since Version 6, a node can hold a longer
+// lease for a service, during which no other node starts that service. So a short outage of the cluster stops no service.
 //
-// Only the holder changes a term. It logs a longer one before it relies on it, and obeys a shorter one before it logs
-// it. So the term in State is never less than the one that the holder obeys.
+// Only the holder changes a lease's duration (term). It logs a longer term before it relies on it, and obeys a shorter term before it logs it. So the
+// term in State is never shorter than the term that the holder obeys.
 
-// Unlimited is the term of a lease that needs no renewal. Its service runs without a leader, and only its holder or a
-// person ends the lease. The manual says that such a service has no lease.
+// Unlimited is the duration of a lease that never expires. The service keeps running without a leader, and only the lease's holder or a user ends the
+// lease. The manual describes such a service as having no lease.
 const Unlimited time.Duration = math.MaxInt64
 
-// LeasePolicy is what the model of an exclusive service asks of its lease.
+// LeasePolicy has the lease settings that the model requests for an exclusive service.
 type LeasePolicy struct {
-	Term time.Duration `cbor:"1,keyasint,omitempty"` // 0: the service is not deployed any more
-	// Group is the same for services that work on the same files. They are taken over together.
+	Term time.Duration `cbor:"1,keyasint,omitempty"` // lease duration; 0 if the service is no longer deployed
+	// Group is equal for services that use the same files. Such services fail over together.
 	Group string `cbor:"2,keyasint,omitempty"`
 }
 
 // Lease says which node may run an exclusive service, and for how long after that node was fenced.
 type Lease struct {
 	Wanted LeasePolicy   `cbor:"1,keyasint"`
-	Holder string        `cbor:"2,keyasint,omitempty"` // node id; "" = nobody
+	Holder string        `cbor:"2,keyasint,omitempty"` // node id; empty if no node holds the lease
 	Term   time.Duration `cbor:"3,keyasint,omitempty"`
-	// Expired says that the term has passed. A holder that is back before another node took over keeps the lease.
+	// Expired is set once the lease's term has passed. A holder that returns before another node has taken over keeps the lease.
 	Expired bool   `cbor:"4,keyasint,omitempty"`
 	Index   uint64 `cbor:"5,keyasint"` // log index of the last change of Holder or Term
 }
 
-// TermOf returns the term for which a node holds the lease; 0 if it does not.
+// TermOf returns the duration for which node holds the lease, or 0 if it is not the holder.
 func (l Lease) TermOf(node string) time.Duration {
 	if l.Holder != node {
 		return 0
@@ -44,7 +43,7 @@ func (l Lease) TermOf(node string) time.Duration {
 	return l.Term
 }
 
-// Binds reports whether the holder may be running the service.
+// Binds reports whether the lease is held and has not expired, so that its holder may still be running the service.
 func (l Lease) Binds() bool { return l.Holder != "" && !l.Expired }
 
 // LeaseKey returns the key of a service in State.Leases.
@@ -56,15 +55,15 @@ func SplitLeaseKey(key string) (system, service string) {
 	return system, service
 }
 
-// LeaseKey returns the key of the instance's lease.
+// LeaseKey returns the key of the instance's service in State.Leases.
 func (r InstanceSpec) LeaseKey() string { return LeaseKey(r.System, r.Service) }
 
-// Leased reports whether an instance stops when its node reaches no leader for long enough.
+// Leased reports whether the instance runs under a limited lease, and so stops if its node cannot reach the leader for too long.
 func Leased(s *State, r Instance) bool {
 	return r.Exclusive && s.Leases.At(r.LeaseKey()).TermOf(r.Node) != Unlimited
 }
 
-// LeaseGroup returns the keys of the leases in the group of the given one, which is among them.
+// LeaseGroup returns the keys of all leases that fail over together with the given lease, including key itself.
 func (s *State) LeaseGroup(key string) (keys []string) {
 	system, _ := SplitLeaseKey(key)
 	group := s.Leases.At(key).Wanted.Group
@@ -79,7 +78,7 @@ func (s *State) LeaseGroup(key string) (keys []string) {
 	return keys
 }
 
-// BindingTerm returns the longest term for which a node may still run a service or another of its group; 0 = none.
+// BindingTerm returns the longest unexpired lease that node holds for a service or any service in its group, or 0 if it holds none.
 func BindingTerm(s *State, key, node string) (term time.Duration) {
 	for _, k := range s.LeaseGroup(key) {
 		if l := s.Leases.At(k); l.Binds() {
@@ -89,7 +88,7 @@ func BindingTerm(s *State, key, node string) (term time.Duration) {
 	return term
 }
 
-// AwaitsExpiry reports whether a node holds a lease that is yet to expire.
+// AwaitsExpiry reports whether node holds a time-limited lease that has not expired yet.
 func AwaitsExpiry(s *State, node string) bool {
 	for _, l := range s.Leases.Refs("") {
 		if l.Holder == node && l.Binds() && l.Term != Unlimited {
@@ -99,8 +98,8 @@ func AwaitsExpiry(s *State, node string) bool {
 	return false
 }
 
-// MayAcquire reports whether the node of an instance may take the lease of its service. The instance must have started
-// there, with its state. Until then the service is free to go elsewhere when the node dies.
+// MayAcquire reports whether r's node may take the lease of r's service. The instance must have started there with its data. Until then, the service
+// can move elsewhere if the node fails.
 func MayAcquire(s *State, r Instance) bool {
 	switch {
 	case !r.Exclusive || r.Phase != Active && !r.cycles():
@@ -111,34 +110,34 @@ func MayAcquire(s *State, r Instance) bool {
 	return noOtherHolder(s, r) == ""
 }
 
-// leaseFree holds unless another node may run r's service under a lease.
-func leaseFree(s *State, r Instance) string {
+// gateLeaseFree blocks the start of r while another node holds an unexpired lease for r's service.
+func gateLeaseFree(s *State, r Instance) string {
 	if l := s.Leases.At(r.LeaseKey()); l.Binds() && l.Holder != r.Node {
 		return fmt.Sprintf("%s on %s may still be running", r.Service, s.NodeName(l.Holder))
 	}
 	return ""
 }
 
-// SetLeasePolicies changes the policies of leases, by key. It changes no term.
+// SetLeasePolicies is the command that sets the wanted settings of leases, by lease key. It does not change the duration of a held lease.
 type SetLeasePolicies struct {
 	Policies map[string]LeasePolicy `cbor:"1,keyasint"`
 }
 
-// HoldLeases takes, changes or gives back leases of a node: all of them or none.
+// HoldLeases is the command with which a node acquires, changes or releases leases. Either all items are applied, or none.
 type HoldLeases struct {
 	Node  string      `cbor:"1,keyasint"`
 	Epoch uint64      `cbor:"2,keyasint"`
 	Items []HeldLease `cbor:"3,keyasint"`
 }
 
-// HeldLease is the new term of one lease.
+// HeldLease is one item of HoldLeases: a lease and its new duration.
 type HeldLease struct {
 	Key  string        `cbor:"1,keyasint"`
-	Base uint64        `cbor:"2,keyasint"` // Lease.Index, so that a late command cannot shorten a newer term
-	Term time.Duration `cbor:"3,keyasint"` // 0 gives the lease back
+	Base uint64        `cbor:"2,keyasint"` // the expected Lease.Index, so that a delayed command cannot shorten a newer lease
+	Term time.Duration `cbor:"3,keyasint"` // 0 releases the lease
 }
 
-// ExpireLeases says that a node has been fenced for so long that its leases up to that term are over.
+// ExpireLeases records that a node has been fenced for at least Term, so its leases of that duration or less have expired.
 type ExpireLeases struct {
 	Node  string        `cbor:"1,keyasint"`
 	Epoch uint64        `cbor:"2,keyasint"`
@@ -175,14 +174,14 @@ func (t *tx) holdLeases(c HoldLeases) Result {
 		switch {
 		case !known || l.Index != item.Base:
 			return refuse(ErrStale, "the lease of %.130q has changed", item.Key)
-		case item.Term < 0 || !n.Server && item.Term > max(l.Wanted.Term, l.TermOf(n.ID)): // a manager may be the sole voter
+		case item.Term < 0 || !n.Server && item.Term > max(l.Wanted.Term, l.TermOf(n.ID)): // a manager may hold a longer lease, because it may be the only voter
 			return refuse(ErrDenied, "the model of %s allows no such lease", item.Key)
 		case l.Holder != n.ID && !slices.ContainsFunc(t.s.ServiceInstances(SplitLeaseKey(item.Key)), mayAcquire):
 			return refuse(ErrGate, "%s does not run on %s", item.Key, n.Name)
 		}
 	}
 	for _, item := range c.Items {
-		t.setHolder(item.Key, n.ID, item.Term)
+		t.setLeaseHolder(item.Key, n.ID, item.Term)
 	}
 	return Result{}
 }
@@ -195,12 +194,12 @@ func (t *tx) expireLeases(c ExpireLeases) Result {
 	case !n.Fenced:
 		return refuse(ErrEpoch, "node %s is not fenced", n.Name)
 	}
-	expireUpTo(t.s, n.ID, c.Term)
+	expireLeasesUpToTerm(t.s, n.ID, c.Term)
 	return Result{}
 }
 
-// expireUpTo marks a node's leases up to a term as expired, and its others as not. An unlimited lease never expires.
-func expireUpTo(s *State, node string, term time.Duration) {
+// expireLeasesUpToTerm marks a node's leases as expired if they last at most term, and as unexpired otherwise. An unlimited lease never expires.
+func expireLeasesUpToTerm(s *State, node string, term time.Duration) {
 	for key, l := range s.Leases.All() {
 		if l.Holder == node {
 			l.Expired = l.Term <= term && l.Term != Unlimited
@@ -209,8 +208,8 @@ func expireUpTo(s *State, node string, term time.Duration) {
 	}
 }
 
-// setHolder gives a lease to a node; for a term of 0, to nobody.
-func (t *tx) setHolder(key, node string, term time.Duration) {
+// setLeaseHolder gives a lease to a node. A term of 0 releases the lease.
+func (t *tx) setLeaseHolder(key, node string, term time.Duration) {
 	l := Lease{Wanted: t.s.Leases.At(key).Wanted, Index: t.index}
 	if term > 0 {
 		l.Holder, l.Term = node, term
@@ -218,27 +217,27 @@ func (t *tx) setHolder(key, node string, term time.Duration) {
 	putLease(t.s, key, l)
 }
 
-// revoke takes from a node those of the leases that it holds.
-func (t *tx) revoke(node string, keys ...string) {
+// revokeLeases releases each of the given leases that node holds.
+func (t *tx) revokeLeases(node string, keys ...string) {
 	for _, key := range keys {
 		if t.s.Leases.At(key).Holder == node {
-			t.setHolder(key, "", 0)
+			t.setLeaseHolder(key, "", 0)
 		}
 	}
 }
 
-// revokeExpired ends the expired lease of r's service when r begins to take over, so that its holder does not resume.
-func (t *tx) revokeExpired(r Instance) {
+// revokeExpiredLease ends the expired lease of r's service when r starts to take over, so that the old holder does not resume.
+func (t *tx) revokeExpiredLease(r Instance) {
 	if l := t.s.Leases.At(r.LeaseKey()); l.Expired && (r.Phase == Starting || r.Phase == Restoring) {
-		t.revoke(l.Holder, r.LeaseKey())
+		t.revokeLeases(l.Holder, r.LeaseKey())
 	}
 }
 
-// revokeSaved ends the lease of a state whose custody has passed to its final snapshot. The node has marked the state
-// on its disk before it took that snapshot, so it does not start it again by itself.
-func (t *tx) revokeSaved(r Instance) {
+// revokeLeaseAfterFinalSnapshot ends the lease of a service whose final snapshot has become the authoritative copy. The node marked the data on its
+// disk before taking that snapshot, so it will not restart the service by itself.
+func (t *tx) revokeLeaseAfterFinalSnapshot(r Instance) {
 	if t.s.Custody.At(r.CustodyKey()).Node != r.Node {
-		t.revoke(r.Node, r.LeaseKey())
+		t.revokeLeases(r.Node, r.LeaseKey())
 	}
 }
 

@@ -6,65 +6,66 @@ import (
 	"time"
 )
 
-// Loss records that a service has gone on without the files on a node, which may have had newer writes. It lasts until those
-// files prove to have none, or else until they are dealt with and a person has dismissed it. Since Version 17.
+// Loss records a possible data loss: a service failed over without the files on a node, which may contain newer writes. The record stays until those
+// files prove to have no newer writes, or until they are saved or gone and a user has dismissed it. Since Version 17.
 type Loss struct {
 	Component string    `cbor:"1,keyasint"`
-	Index     uint64    `cbor:"2,keyasint"` // of the take-over in the log
+	Index     uint64    `cbor:"2,keyasint"` // log index of the failover
 	Node      string    `cbor:"3,keyasint"`
-	At        time.Time `cbor:"4,keyasint,omitzero"` // of the take-over; zero for a promotion
-	// Base is the id of the snapshot from which the service went on, and Since the time of its data.
+	At        time.Time `cbor:"4,keyasint,omitzero"` // time of the failover; zero if a replica was promoted
+	// Base is the id of the snapshot from which the service resumed, and Since is the time of that snapshot.
 	Base  string    `cbor:"5,keyasint,omitempty"`
 	Since time.Time `cbor:"6,keyasint,omitzero"`
-	// Clean says that the node had saved just those data when it shut down. It compares them all the same once it is back.
+	// Clean is set if the node took the Base snapshot when it shut down, so no writes should be lost. It still compares its files on return.
 	Clean bool `cbor:"7,keyasint,omitempty"`
-	// Stray is the generation of the snapshot in which the files are saved. Gone says that they never will be.
+	// Stray is the number of the snapshot in which the node's files were saved. Gone is set if the files can never be saved.
 	Stray uint64 `cbor:"8,keyasint,omitempty"`
 	Gone  bool   `cbor:"9,keyasint,omitempty"`
 
 	Dismissed bool `cbor:"10,keyasint,omitempty"`
 }
 
-// Key orders losses by component and age.
+// Key returns the key in State.Losses, which sorts by component and then oldest first.
 func (l Loss) Key() string { return fmt.Sprintf("%s/%020d", l.Component, l.Index) }
 
-// AwaitsCopy reports whether the node has yet to save its files.
+// AwaitsCopy reports whether the failed node has yet to save its old files as a snapshot.
 func (l Loss) AwaitsCopy() bool { return l.Stray == 0 && !l.Gone }
 
-// StrayWorth says what is known of the writes in a stray snapshot.
+// StrayWorth says whether a stray snapshot (old data kept after a failover) contains writes that exist nowhere else.
 type StrayWorth string
 
-// Values of StrayWorth. "" says that it may have writes of its own.
+// Values of StrayWorth. The empty value means that the snapshot may contain writes that exist nowhere else.
 const (
-	WorthSpare       StrayWorth = "spare"        // it has no acknowledged write of its own
+	WorthSpare       StrayWorth = "spare"        // every acknowledged write in the snapshot also exists elsewhere
 	WorthLostCommits StrayWorth = "lost commits" // a replica had commits that its primary had lost
 )
 
-// SettleLoss says what a node has found in the files that a take-over has left there.
+// SettleLoss is the command with which a returning node reports what it found in the files that a failover left on it.
 type SettleLoss struct {
-	Key  string `cbor:"1,keyasint"` // in State.Losses
+	Key  string `cbor:"1,keyasint"` // key in State.Losses
 	Node string `cbor:"2,keyasint"`
-	// Snapshot is the id of the snapshot that has them; "": there are none.
+	// Snapshot is the id of the snapshot in which the node saved the files. It is empty if the files no longer exist.
 	Snapshot string `cbor:"3,keyasint,omitempty"`
 }
 
-// DismissLoss says that a person knows of a loss. No copy goes by it.
+// DismissLoss records that a user has acknowledged a possible data loss. It deletes no copy of the data.
 type DismissLoss struct {
 	Key string `cbor:"1,keyasint"`
 }
 
-// StartEmpty lets a service begin anew whose data are lost. If a copy is still being tried, it only makes them lost: what that
-// has left on a node must be cleared away before a second one. Since Version 22 it also ends a custody for which IsOnlyStored holds.
+// StartEmpty lets a service whose data is lost start again with no data. If a snapshot is still being tried, the first StartEmpty only marks the data
+// as lost, because the partial restore must be cleaned up before a second one. Since Version 22, it also discards data for which IsOnlyStored is
+// true.
 type StartEmpty struct {
 	Component string `cbor:"1,keyasint"`
-	Epoch     uint64 `cbor:"2,keyasint"` // of the custody
+	Epoch     uint64 `cbor:"2,keyasint"` // the expected Custody.Epoch
 }
 
 func (SettleLoss) command()  {}
 func (DismissLoss) command() {}
 func (StartEmpty) command()  {}
 
-// LossesOf returns the losses of a component, the oldest first.
+// LossesOf returns the records of possible data loss for a component, oldest first.
 func (s *State) LossesOf(component string) (losses []Loss) {
 	for _, l := range s.Losses.Prefix(component + "/") {
 		losses = append(losses, l)
@@ -72,7 +73,7 @@ func (s *State) LossesOf(component string) (losses []Loss) {
 	return losses
 }
 
-// AwaitedLoss returns the loss for which a node has yet to save its files.
+// AwaitedLoss returns the component's Loss record for which node has yet to save its old files.
 func (s *State) AwaitedLoss(component, node string) (Loss, bool) {
 	for _, l := range s.LossesOf(component) {
 		if l.Node == node && l.AwaitsCopy() {
@@ -82,14 +83,14 @@ func (s *State) AwaitedLoss(component, node string) (Loss, bool) {
 	return Loss{}, false
 }
 
-// IsLost reports whether a component's data went with a node, and nothing has taken their place. Its service waits.
+// IsLost reports whether a component's data was lost with a removed node, and no copy has replaced it. The service does not start meanwhile.
 func (s *State) IsLost(component string) bool {
 	held := s.Custody.At(component)
 	return held.LostWith != "" && !s.Copies(component).Reaches(held.Snapshot)
 }
 
-// noteLoss records that a component goes on without a node's files, from a snapshot if base has an id.
-func (t *tx) noteLoss(component, node string, base Snapshot, at time.Time) {
+// recordDataLoss records that a component resumes without the files on node. base is the snapshot that it resumes from, if any.
+func (t *tx) recordDataLoss(component, node string, base Snapshot, at time.Time) {
 	if t.s.Version < CopiesVersion {
 		return
 	}
@@ -97,33 +98,33 @@ func (t *tx) noteLoss(component, node string, base Snapshot, at time.Time) {
 	if !known {
 		l = Loss{Component: component, Index: t.index, Node: node, At: at, Gone: !t.s.Nodes.Has(node)}
 	}
-	putLoss(t.s, l.basedOn(t.s, base))
+	putLoss(t.s, l.withBaseSnapshot(t.s, base))
 	if all := t.s.LossesOf(component); len(all) > maxLosses {
 		t.s.Losses = t.s.Losses.Delete(all[0].Key())
 	}
 }
 
-func (l Loss) basedOn(s *State, base Snapshot) Loss {
+func (l Loss) withBaseSnapshot(s *State, base Snapshot) Loss {
 	l.Base = base.ID
 	l.Since = base.At
 	l.Clean = s.Nodes.At(l.Node).Saved[l.Component] == base.Key()
 	return l
 }
 
-// rebaseLoss follows a take-over that tries another snapshot.
+// rebaseLoss updates the Loss record of a failover that now tries a different snapshot.
 func (t *tx) rebaseLoss(a Attempt, base Snapshot) {
 	for _, l := range t.s.LossesOf(base.CustodyKey()) {
 		if l.Node == a.From && l.At.Equal(a.At) {
-			putLoss(t.s, l.basedOn(t.s, base))
+			putLoss(t.s, l.withBaseSnapshot(t.s, base))
 			return
 		}
 	}
 	if a.From != "" && base.Generation != a.First {
-		t.noteLoss(base.CustodyKey(), a.From, base, a.At)
+		t.recordDataLoss(base.CustodyKey(), a.From, base, a.At)
 	}
 }
 
-// putLoss stores a loss, or forgets it if nothing is left to do or to tell.
+// putLoss stores a Loss record, or deletes it if no files remain to be saved and the user needs no warning.
 func putLoss(s *State, l Loss) {
 	needsNobody := l.Dismissed || l.Clean
 	if needsNobody && !l.AwaitsCopy() {
@@ -133,15 +134,15 @@ func putLoss(s *State, l Loss) {
 	s.Losses = s.Losses.Set(l.Key(), l)
 }
 
-// forgetLoss follows a node that goes on with its files after all.
+// forgetLoss deletes the pending Loss record of a node whose files the service resumes from after all.
 func forgetLoss(s *State, component, node string) {
 	if l, awaited := s.AwaitedLoss(component, node); awaited {
 		s.Losses = s.Losses.Delete(l.Key())
 	}
 }
 
-// endLossesIn ends the losses whose stray has become the service's data, by a restore.
-func endLossesIn(s *State, snap Snapshot) {
+// clearLossesRestoredBy deletes the Loss records whose saved old data has been restored as snap, and so is the service's data again.
+func clearLossesRestoredBy(s *State, snap Snapshot) {
 	for _, l := range s.LossesOf(snap.CustodyKey()) {
 		stray := s.Snapshots.At(SnapshotKey(snap.System, snap.Service, snap.Container, l.Stray))
 		if stray.ID == snap.ID && snap.Kind().ServesTakeOver() {
@@ -150,8 +151,8 @@ func endLossesIn(s *State, snap Snapshot) {
 	}
 }
 
-// followLosses runs after each command. It notes files that can no longer be saved, and ends losses whose stray a person has dropped.
-func (t *tx) followLosses() {
+// updateLosses runs after each command. It marks files that can no longer be saved, and dismisses losses whose saved snapshot a user has deleted.
+func (t *tx) updateLosses() {
 	for _, l := range t.s.Losses.All() {
 		system, service, container := SplitCustodyKey(l.Component)
 		replica, _ := t.s.Replication.At(l.Component).Replica(l.Node)
@@ -171,7 +172,7 @@ func (t *tx) followLosses() {
 func (t *tx) settleLoss(c SettleLoss) Result {
 	l := t.s.Losses.At(c.Key)
 	if l.Node != c.Node || l.Node == "" || !l.AwaitsCopy() {
-		return Result{} // a duplicate
+		return Result{} // the command was already applied
 	}
 	snap, listed := t.s.SnapshotByID(l.Component, c.Snapshot)
 	switch {
@@ -183,15 +184,15 @@ func (t *tx) settleLoss(c SettleLoss) Result {
 	case !listed:
 		return refuse(ErrStale, "the snapshot has been dropped")
 	default:
-		l.Stray = asLastingStray(t.s, snap).Generation
+		l.Stray = retainAsStraySnapshot(t.s, snap).Generation
 		l.Clean = false
 	}
 	putLoss(t.s, l)
 	return Result{Generation: l.Stray}
 }
 
-// asLastingStray returns an entry for a snapshot's data that no retention drops.
-func asLastingStray(s *State, snap Snapshot) Snapshot {
+// retainAsStraySnapshot lists the snapshot's data as a stray snapshot, which retention never deletes, and returns that entry.
+func retainAsStraySnapshot(s *State, snap Snapshot) Snapshot {
 	if snap.Kind() == SnapshotSalvaged {
 		snap.Worth = ""
 		s.Snapshots = s.Snapshots.Set(snap.Key(), snap)
@@ -212,7 +213,7 @@ func (t *tx) dismissLoss(c DismissLoss) Result {
 	return Result{}
 }
 
-// CanStartEmpty reports whether a component's data are lost, or the copy fails that was to replace those of a removed node.
+// CanStartEmpty reports whether a component may restart with no data: its data is lost, or its node was removed and the replacement snapshot fails.
 func (s *State) CanStartEmpty(component string) bool {
 	held := s.Custody.At(component)
 	system, service, _ := SplitCustodyKey(component)
@@ -230,12 +231,12 @@ func (t *tx) startEmpty(c StartEmpty) Result {
 		return refuse(ErrStale, "those data are not lost any more")
 	}
 	if held := t.s.Custody.At(c.Component); !t.s.IsLost(c.Component) && !isOnlyStored {
-		dropTimeline(t.s, c.Component, held.Timeline)
+		dropTimelineSnapshots(t.s, c.Component, held.Timeline)
 		putCustody(t.s, c.Component, Custody{LostWith: held.Attempt.From, Epoch: t.index, Timeline: held.Attempt.OldTimeline})
 		return Result{}
 	}
 	for _, database := range t.s.Carried(c.Component) {
-		if !t.s.hasOwnCopy(database) {
+		if !t.s.databaseHasOwnCopy(database) {
 			dropCustody(t.s, database)
 		}
 	}

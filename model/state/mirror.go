@@ -2,50 +2,50 @@ package state
 
 import "fmt"
 
-// MirrorVersion is the first version with mirrors.
+// MirrorVersion is the first State version that supports mirrors (disks replicated between two nodes).
 const MirrorVersion = 19
 
-// A mirror is a disk that two nodes have. It is a carrier with one replica, so all rules of replicas hold for it. It has no
-// snapshots: the states on it keep their own, and go on from those if the disk is lost. Since Version 19.
+// A mirror is a disk that is replicated between two nodes. State treats it as a carrier (hosting server) with one replica, so all rules for replicas
+// apply. The mirror has no snapshots: the volumes on it have their own, and resume from those if the disk is lost. Since Version 19.
 
-// The service that the parser adds to a model with mirrored states, and its container.
+// The service name and container name of the disk that the parser adds to a model with mirrored volumes.
 const (
 	MirrorService   = "mirror-disk"
 	MirrorContainer = "mirror"
 )
 
-// MirrorKey returns the key of the custody of a system's mirror.
+// MirrorKey returns the key of a system's mirrored disk in State.Custody.
 func MirrorKey(system string) string { return CustodyKey(system, MirrorService, MirrorContainer) }
 
-// IsMirror reports whether a component is a mirror.
+// IsMirror reports whether a key of State.Custody names a mirrored disk.
 func IsMirror(component string) bool {
 	_, _, container := SplitCustodyKey(component)
 	return container == MirrorContainer
 }
 
-// IsMirror reports whether the instance is the disk itself.
+// IsMirror reports whether the instance is the mirrored disk itself, rather than a service stored on it.
 func (r InstanceSpec) IsMirror() bool { return r.Container == MirrorContainer }
 
-// OnMirror reports whether the instance's own state lies on a mirror.
+// OnMirror reports whether the instance's own data is stored on a mirrored disk.
 func (r InstanceSpec) OnMirror() bool { return IsMirror(r.Carrier) }
 
 // HasSnapshots reports whether the instance has data that can be saved and restored.
 func (r InstanceSpec) HasSnapshots() bool { return r.Managed && !r.IsMirror() }
 
-// Server returns the carrier if that is a database server, whose snapshots have the instance's data too; else "".
-func (r InstanceSpec) Server() string { return serverOf(r.Carrier) }
+// Server returns the key of the database server that hosts the instance's data and includes it in its snapshots, or "" if there is none.
+func (r InstanceSpec) Server() string { return carrierUnlessMirror(r.Carrier) }
 
-// Server is that of InstanceSpec.
-func (c Custody) Server() string { return serverOf(c.Carrier) }
+// Server returns the key of the database server that hosts the data, or "" if there is none. See InstanceSpec.Server.
+func (c Custody) Server() string { return carrierUnlessMirror(c.Carrier) }
 
-func serverOf(carrier string) string {
+func carrierUnlessMirror(carrier string) string {
 	if IsMirror(carrier) {
 		return ""
 	}
 	return carrier
 }
 
-// FailoverKey returns the key of the custody with which the instance fails over: DataKey, or the mirror whose files it uses.
+// FailoverKey returns the State.Custody key of the data with which the instance fails over: DataKey, or the mirror whose files it uses.
 func (r InstanceSpec) FailoverKey() string {
 	if r.Mirrored {
 		return MirrorKey(r.System)
@@ -53,8 +53,8 @@ func (r InstanceSpec) FailoverKey() string {
 	return r.DataKey()
 }
 
-// Lineage names a history of a mirror in which no acknowledged write was given up; "" if there is no such mirror.
-// So the primary has all that another copy of its lineage has to offer.
+// Lineage identifies a period of a mirror's history in which no acknowledged write was lost, or is "" without a mirror. The primary has every write
+// that another copy with the same lineage has.
 func (r Replication) Lineage() string {
 	if r.Since == 0 {
 		return ""
@@ -62,13 +62,13 @@ func (r Replication) Lineage() string {
 	return fmt.Sprintf("%d/%s", r.Since, r.Timeline)
 }
 
-// onlyFollowsMirror reports whether a successor differs from r only because their mirror has another node.
+// isOnlyMirrorFailover reports whether successor differs from r only because their mirrored disk has moved to another node.
 func onlyFollowsMirror(r, successor InstanceSpec) bool {
 	return r.OnMirror() && successor.Carrier == r.Carrier && successor.Node != r.Node
 }
 
-// isForsaken reports whether a mirror carries nothing, and no node that is up can mount it. It would only keep its system waiting.
-func isForsaken(s *State, component string) bool {
+// isAbandonedMirror reports whether a mirror holds no volumes and no running node can mount it. Such a mirror would only block its system.
+func isAbandonedMirror(s *State, component string) bool {
 	if IsUnmountable(s, component) && len(s.Carried(component)) == 0 {
 		return true
 	}
@@ -79,24 +79,24 @@ func isForsaken(s *State, component string) bool {
 	return len(s.Carried(component)) == 0 && (!heir.HasAll() || s.Nodes.At(heir.Node).Down)
 }
 
-// dropMirror ends a mirror. Its next instance makes a new disk, and the states that it has carried stand alone.
+// dropMirror deletes a mirror's records. Its next instance creates a new disk, and the volumes that were on it become independent.
 func (t *tx) dropMirror(component string) {
-	if IsUnmountable(t.s, component) { // the node is up, so nothing else would make its instances start anew
-		t.unseat(component, t.s.Custody.At(component).Node, "the mirror does not mount, and gets a new disk")
+	if IsUnmountable(t.s, component) { // the node is up, so nothing else would restart its instances
+		t.replanInstancesOfOldPrimary(component, t.s.Custody.At(component).Node, "the mirror does not mount, and gets a new disk")
 	}
 	for _, key := range t.s.Carried(component) {
 		held := t.s.Custody.At(key)
 		held.Carrier = ""
 		putCustody(t.s, key, held)
 	}
-	t.revoke(t.s.Custody.At(component).Node, LeaseKeyOf(component))
+	t.revokeLeases(t.s.Custody.At(component).Node, LeaseKeyOf(component))
 	dropCustody(t.s, component)
 	system, service, _ := SplitCustodyKey(component)
 	t.sweep(t.s.ServiceInstances(system, service))
 }
 
-// dropMirrorsOf ends the mirrors that have no copy without a node.
-func (t *tx) dropMirrorsOf(node string) {
+// dropMirrorsOnlyOnNode deletes the mirrors whose primary is on node and that have no replica to promote.
+func (t *tx) dropMirrorsOnlyOnNode(node string) {
 	for component, all := range t.s.Replication.All() {
 		if IsMirror(component) && all.Primary == node && Heir(t.s, component).Node == "" {
 			t.dropMirror(component)
@@ -104,8 +104,8 @@ func (t *tx) dropMirrorsOf(node string) {
 	}
 }
 
-// withSnapshots returns the components in whose snapshots the data of one are.
-func (s *State) withSnapshots(component string) []string {
+// snapshottedComponents returns the components whose snapshots contain the given one's data: the volumes on a mirror, or else the component itself.
+func (s *State) snapshottedComponents(component string) []string {
 	if IsMirror(component) {
 		return s.Carried(component)
 	}

@@ -5,37 +5,37 @@ import (
 	"time"
 )
 
-// This file has what the log knows about whether the two copies of a mirror are equal.
+// This file has the records and commands that track whether the two copies of a mirrored disk are identical.
 
-// MirrorDoesNotMount is the cause of a failure in which the primary's disk is damaged or missing. No program runs on that disk, so a
-// person may take its states over from their snapshots although its node is up. Since Version 20.
+// MirrorDoesNotMount means that the primary's copy of a mirror is damaged or missing. No program runs on that disk, so a user may fail its volumes
+// over to their snapshots even though the node is up. Since Version 20.
 const MirrorDoesNotMount PrimaryCause = "does-not-mount"
 
-// CleanStop says that a node has stopped its copy of a mirror in good order. The copy has the same token on its disk.
-// The token is valid for one start, so that a provider's snapshot of the stopped machine is not trusted later.
+// CleanStop records that a node shut down its copy of a mirror cleanly. The same token is stored on the copy's disk. The token is valid for one start
+// only, so that a VM snapshot of the stopped machine is not trusted later.
 type CleanStop struct {
 	Node  string `cbor:"1,keyasint"`
 	Token string `cbor:"2,keyasint"`
 }
 
-// Difference says how far the repair of a replica has come in which a comparison has found other data than the primary has.
+// Difference is the repair stage of a mirror replica whose data was found to differ from the primary's.
 type Difference string
 
-// A difference goes through these in order, and ends when the replica is Sync again.
+// Values of Difference, in the order of a repair. The value is cleared when the replica is Sync again.
 const (
-	DifferenceFound Difference = "found" // the replica stays Async until its data are saved as old copies
+	DifferenceFound Difference = "found" // the replica stays Async until its differing data is saved as snapshots
 	DifferenceSaved Difference = "saved" // the primary may overwrite the replica
 )
 
-// StopCopy records a CleanStop.
+// StopCopy is the command that records a clean shutdown of one copy of a mirror (a CleanStop).
 type StopCopy struct {
 	Component string `cbor:"1,keyasint"`
 	Node      string `cbor:"2,keyasint"`
-	Epoch     uint64 `cbor:"3,keyasint"` // of the node
+	Epoch     uint64 `cbor:"3,keyasint"` // the expected Node.Epoch
 	Token     string `cbor:"4,keyasint"`
 }
 
-// StartCopy withdraws a CleanStop. If it is accepted, nothing has been written to the copy since that stop.
+// StartCopy is the command that consumes a CleanStop token. If it is accepted, the mirror's copy has not been written to since that shutdown.
 type StartCopy struct {
 	Component string `cbor:"1,keyasint"`
 	Node      string `cbor:"2,keyasint"`
@@ -45,18 +45,18 @@ type StartCopy struct {
 // ReportComparison records the result of comparing the primary's disk with that of a replica that is Sync.
 type ReportComparison struct {
 	Component string    `cbor:"1,keyasint"`
-	Node      string    `cbor:"2,keyasint"` // of the primary
-	Replica   string    `cbor:"3,keyasint"` // node id
-	Base      uint64    `cbor:"4,keyasint"` // Replica.Revision
+	Node      string    `cbor:"2,keyasint"` // id of the primary's node
+	Replica   string    `cbor:"3,keyasint"` // id of the replica's node
+	Base      uint64    `cbor:"4,keyasint"` // the expected Replica.Revision
 	At        time.Time `cbor:"5,keyasint"`
 	Differs   bool      `cbor:"6,keyasint,omitempty"`
 }
 
-// ReportCopySaved says that a replica with DifferenceFound has saved its data.
+// ReportCopySaved reports that a mirror replica with DifferenceFound has saved its data, so the primary may overwrite it.
 type ReportCopySaved struct {
 	Component string `cbor:"1,keyasint"`
 	Node      string `cbor:"2,keyasint"`
-	Base      uint64 `cbor:"3,keyasint"` // Replica.Revision
+	Base      uint64 `cbor:"3,keyasint"` // the expected Replica.Revision
 }
 
 func (StopCopy) command()         {}
@@ -70,7 +70,7 @@ func IsUnmountable(s *State, component string) bool {
 	return s.Version >= ComparisonVersion && IsMirror(component) && all.Failure != "" && all.Cause == MirrorDoesNotMount
 }
 
-// UntriedCopy returns the node with the other copy of a mirror that does not mount; "" if there is none, or if that has failed too.
+// UntriedCopy returns the node with the other copy of a mirror that fails to mount. It returns "" if there is none, or that copy has failed too.
 func UntriedCopy(s *State, mirror string) string {
 	all := s.Replication.At(mirror)
 	for _, node := range all.Nodes() {
@@ -81,8 +81,8 @@ func UntriedCopy(s *State, mirror string) string {
 	return ""
 }
 
-// mirrorAt returns a mirror's record, or else the refusal.
-func mirrorAt(s *State, component string) (all Replication, refused Result) {
+// lookUpMirror returns a mirror's replication record, or a refusal if the mirror does not exist or the State version is too old.
+func lookUpMirror(s *State, component string) (all Replication, refused Result) {
 	all, exists := s.Replication.Get(component)
 	switch {
 	case s.Version < ComparisonVersion:
@@ -93,8 +93,8 @@ func mirrorAt(s *State, component string) (all Replication, refused Result) {
 	return all, refused
 }
 
-func (t *tx) stopCopy(c StopCopy) Result {
-	all, refused := mirrorAt(t.s, c.Component)
+func (t *tx) recordMirrorCleanStop(c StopCopy) Result {
+	all, refused := lookUpMirror(t.s, c.Component)
 	if refused.Code != OK {
 		return refused
 	}
@@ -114,8 +114,8 @@ func (t *tx) stopCopy(c StopCopy) Result {
 	return Result{}
 }
 
-func (t *tx) startCopy(c StartCopy) Result {
-	all, refused := mirrorAt(t.s, c.Component)
+func (t *tx) consumeMirrorCleanStop(c StartCopy) Result {
+	all, refused := lookUpMirror(t.s, c.Component)
 	if refused.Code != OK {
 		return refused
 	}
@@ -123,13 +123,13 @@ func (t *tx) startCopy(c StartCopy) Result {
 	if i < 0 {
 		return refuse(ErrStale, "the copy on %s has been started since that stop", t.s.NodeName(c.Node))
 	}
-	all.CleanStops = slices.Concat(all.CleanStops[:i], all.CleanStops[i+1:]) // nil if it is empty, as after decoding
+	all.CleanStops = slices.Concat(all.CleanStops[:i], all.CleanStops[i+1:]) // Concat returns nil for an empty result, which matches a decoded State
 	t.s.Replication = t.s.Replication.Set(c.Component, all)
 	return Result{}
 }
 
-func (t *tx) reportComparison(c ReportComparison) Result {
-	all, refused := mirrorAt(t.s, c.Component)
+func (t *tx) reportMirrorComparison(c ReportComparison) Result {
+	all, refused := lookUpMirror(t.s, c.Component)
 	replica, _ := all.Replica(c.Replica)
 	switch {
 	case refused.Code != OK:
@@ -152,8 +152,8 @@ func (t *tx) reportComparison(c ReportComparison) Result {
 	return Result{}
 }
 
-func (t *tx) reportCopySaved(c ReportCopySaved) Result {
-	all, refused := mirrorAt(t.s, c.Component)
+func (t *tx) reportMirrorCopySaved(c ReportCopySaved) Result {
+	all, refused := lookUpMirror(t.s, c.Component)
 	replica, _ := all.Replica(c.Node)
 	switch {
 	case refused.Code != OK:
@@ -162,7 +162,7 @@ func (t *tx) reportCopySaved(c ReportCopySaved) Result {
 		return refuse(ErrStale, "the replica on %s has changed", t.s.NodeName(c.Node))
 	}
 	replica.Difference = DifferenceSaved
-	replica.Revision = t.index // the primary may have decided on a mark while the copies were still connected
+	replica.Revision = t.index // invalidates any MarkReplica that the primary prepared while the copies were still connected
 	all.Revision = t.index
 	putReplica(t.s, c.Component, all, replica)
 	return Result{}

@@ -12,21 +12,21 @@ import (
 type Network struct {
 	// Closed names the ports with expose = "cluster", sorted.
 	Closed []string `cbor:"1,keyasint,omitempty" json:",omitempty"`
-	// Allow has, by closed port, the other systems that may connect to it.
+	// Allow maps each closed (cluster-internal) port to the other systems that may connect to it.
 	Allow map[string][]string `cbor:"2,keyasint,omitempty" json:",omitempty"`
-	// Aliases are further names of the service in its system.
+	// Aliases are additional DNS names of the service within its system.
 	Aliases []string `cbor:"3,keyasint,omitempty" json:",omitempty"`
-	// Networks are those of a container, sorted; none = DefaultNetwork.
+	// Networks lists, sorted, the networks that a container joins. Empty means DefaultNetwork.
 	Networks []string `cbor:"4,keyasint,omitempty" json:",omitempty"`
-	// Shared are its networks that containers of other systems can join, sorted.
+	// Shared lists, sorted, the container's networks that containers of other systems can join.
 	Shared []string `cbor:"5,keyasint,omitempty" json:",omitempty"`
 	// Internal keeps a container from connecting to anything but services.
 	Internal bool `cbor:"6,keyasint,omitempty" json:",omitempty"`
-	// Publish has the ports of a container that name their protocols and addresses.
+	// Publish has, by port name, the protocols and addresses on which a container's port is published, if the model specifies them.
 	Publish map[string]Publication `cbor:"7,keyasint,omitempty" json:",omitempty"`
 }
 
-// Closes reports whether a port admits only the system's own services, the allowed systems and the ingress.
+// Closes reports whether the port is closed: only the system's own services, the allowed systems and the ingress may connect to it.
 func (r InstanceSpec) Closes(port string) bool {
 	return r.Network != nil && slices.Contains(r.Network.Closed, port)
 }
@@ -39,7 +39,7 @@ func (r InstanceSpec) Admitted(port string) []string {
 	return append([]string{r.System}, r.Network.Allow[port]...)
 }
 
-// Aliases returns the further names of the instance's service.
+// Aliases returns the additional DNS names of the instance's service.
 func (r InstanceSpec) Aliases() []string {
 	if r.Network == nil {
 		return nil
@@ -47,7 +47,7 @@ func (r InstanceSpec) Aliases() []string {
 	return r.Network.Aliases
 }
 
-// DefaultNetwork is the network of a container that names none.
+// DefaultNetwork is the network that a container joins if its model lists no networks.
 const DefaultNetwork = "default"
 
 // Networks returns the networks of a container. Two containers of a system reach each other if they share one.
@@ -58,16 +58,17 @@ func (r InstanceSpec) Networks() []string {
 	return r.Network.Networks
 }
 
-// HasNetworks reports whether only the containers on the instance's networks reach it by name.
+// HasNetworks reports whether container networks apply to the instance, so that only containers on a common network can reach it by name.
 func (r InstanceSpec) HasNetworks() bool { return r.Spec.Launch.Container.Enabled || r.IsImageServer() }
 
-// ServicesOnly reports whether the instance's closed ports also keep out the programs of its own machine. An image with replicas
-// runs in its node's network, but may trust every client as it does in a container. A fixed number asks for those programs.
+// ServicesOnly reports whether the instance's closed ports also reject programs on its own node. A replicated database image runs in the node's
+// network, but may trust every client as it does in a container. Publishing a fixed port number lets the node's programs in.
 func (s *State) ServicesOnly(r InstanceSpec) bool {
-	return r.IsImageServer() && s.Systems.At(r.System).GuardsServers && !slices.ContainsFunc(SortedKeys(r.Spec.Ports), r.publishes)
+	return r.IsImageServer() && s.Systems.At(r.System).GuardsServers && !slices.ContainsFunc(SortedKeys(r.Spec.Ports), r.isPublishedPort)
 }
 
-// addsFirstImageServer is false for the servers that an earlier release deployed, on which a node's programs may rely.
+// addsFirstImageServer reports whether a deployment adds a system's first replicated database image. It is false if an earlier release has deployed
+// one, because programs on the node may rely on reaching that server.
 func addsFirstImageServer(s *State, p Pending) bool {
 	adds := func(part Part) bool { return slices.ContainsFunc(part.Added, InstanceSpec.IsImageServer) }
 	if s.Version < ApplicationVersion || p.Begin.Intent != 0 || !slices.ContainsFunc(p.Parts, adds) {
@@ -81,11 +82,11 @@ func addsFirstImageServer(s *State, p Pending) bool {
 	return true
 }
 
-// SharedNetworks returns Network.Shared.
+// SharedNetworks returns the container's networks that containers of other systems can join.
 func (r InstanceSpec) SharedNetworks() []string { return cmp.Or(r.Network, &Network{}).Shared }
 
-// ClusterNetworks returns all networks of a container by their names in the cluster. Its system's own are called SYSTEM_NAME
-// there, as under Docker. Only a shared network leads to another system, since no system has an underscore in its name.
+// ClusterNetworks returns the cluster-wide names of a container's networks. A system's own networks are named SYSTEM_NAME, as in Docker. System names
+// contain no underscore, so only a shared network can connect two systems.
 func (r InstanceSpec) ClusterNetworks() (names []string) {
 	if !r.HasNetworks() {
 		return nil
@@ -96,10 +97,10 @@ func (r InstanceSpec) ClusterNetworks() (names []string) {
 	return append(names, r.SharedNetworks()...)
 }
 
-// IsInternal returns Network.Internal.
+// IsInternal reports whether the container may connect only to other services, and not to the outside.
 func (r InstanceSpec) IsInternal() bool { return r.Network != nil && r.Network.Internal }
 
-// Publication returns where a port answers other machines.
+// Publication returns the protocols and addresses on which a port accepts connections from other machines.
 func (r InstanceSpec) Publication(port string) Publication {
 	return cmp.Or(r.Network, &Network{}).Publish[port]
 }
@@ -107,7 +108,7 @@ func (r InstanceSpec) Publication(port string) Publication {
 // HasName reports whether the service has a virtual address: it has a network port, or is a container.
 func (s Spec) HasName() bool { return len(s.Ports) > len(s.Sockets) || s.Launch.Container.Enabled }
 
-// Domain ends the full names of services. ICANN has reserved it for private use.
+// Domain is the DNS suffix of the full names of services. ICANN has reserved it for private use.
 const Domain = "internal"
 
 // FullName returns the name by which services of every system find a service.
@@ -117,13 +118,13 @@ func FullName(system, service string) string { return service + "." + system + "
 // after a rollback or in a recovered cluster. It lies in 240.0.0.0/5, which the internet does not route.
 func VirtualAddress(name string) netip.Addr {
 	sum := sha256.Sum256([]byte(name))
-	return netip.AddrFrom4([4]byte{240 | sum[0]&7, sum[1], sum[2], 1 + sum[3]%254}) // some programs refuse .0 and .255
+	return netip.AddrFrom4([4]byte{240 | sum[0]&7, sum[1], sum[2], 1 + sum[3]%254}) // some programs reject addresses that end in .0 or .255
 }
 
-// VirtualPorts returns the numbers of the instance's network ports at the service's virtual address. A number is the one that the
-// program or the model fixes. A private port changes in a move, so it gets the usual number for its type or name, or a hash of the name.
+// VirtualPorts returns, by port name, the port numbers at the service's virtual address. A number fixed by the program or the model is kept. A
+// private port's real number changes in a move, so it gets the well-known number for its type or name, or else a hash of the name.
 func (s Spec) VirtualPorts() map[string]int {
-	const firstHashed, hashed = 9000, 1000 // beside the range of private ports, whose present numbers work too
+	const firstHashed, hashed = 9000, 1000 // outside the range of private ports, whose real numbers also work at the virtual address
 	numbers, taken, own := map[string]int{}, map[int]bool{}, s.Launch.OwnPorts()
 	var private []string
 	for _, name := range SortedKeys(s.Ports) {
@@ -139,7 +140,7 @@ func (s Spec) VirtualPorts() map[string]int {
 	}
 	for _, name := range private {
 		sum := sha256.Sum256([]byte(name))
-		n := cmp.Or(usualPorts[s.Type], usualPorts[name])
+		n := cmp.Or(wellKnownPorts[s.Type], wellKnownPorts[name])
 		for next := firstHashed + int(binary.BigEndian.Uint16(sum[:]))%hashed; n == 0 || taken[n]; next++ {
 			n = next
 		}
@@ -148,8 +149,8 @@ func (s Spec) VirtualPorts() map[string]int {
 	return numbers
 }
 
-// usualPorts must never change: running instances have these numbers in their settings.
-var usualPorts = map[string]int{
+// wellKnownPorts must never change, because running instances have these numbers in their settings.
+var wellKnownPorts = map[string]int{
 	"http": 80, "https": 443, "smtp": 25, "mqtt": 1883, "mysql": 3306, "mariadb": 3306, "postgres": 5432, "postgresql": 5432,
 	"amqp": 5672, "redis": 6379, "memcached": 11211, "mongodb": 27017,
 }

@@ -7,29 +7,28 @@ import (
 	"time"
 )
 
-// PlainAccess says what a host that has moved to HTTPS still serves by plain HTTP, until its first certificate is there.
-// "" = nothing.
+// PlainAccess says which paths of a new HTTPS host are still served by plain HTTP until its first certificate arrives. Empty means none.
 type PlainAccess string
 
 // Values of PlainAccess.
 const (
-	PlainPublic PlainAccess = "public" // the paths that ask for no password
-	PlainAll    PlainAccess = "all"    // the others too: they asked for the same passwords before
+	PlainPublic PlainAccess = "public" // only the paths that require no password
+	PlainAll    PlainAccess = "all"    // all paths, because they required the same passwords over plain HTTP before
 )
 
-// PlainAccess returns what a host with TLS serves by plain HTTP.
-func (sys System) PlainAccess(host string) PlainAccess { return sys.published().Plain[host] }
+// PlainAccess returns which paths of a TLS host are still served by plain HTTP.
+func (sys System) PlainAccess(host string) PlainAccess { return sys.ingressRecord().Plain[host] }
 
-// Wildcard returns the wildcard that would stand for a host.
+// Wildcard returns the wildcard name that matches a host, such as "*.example.org" for "www.example.org".
 func Wildcard(host string) string {
 	_, parent, _ := strings.Cut(host, ".")
 	return "*." + parent
 }
 
-// plainHosts returns Published.Plain for a system that gets other ingresses at a time.
-func plainHosts(s *State, sys System, wanted []Ingress, at time.Time) map[string]PlainAccess {
+// computePlainHTTPAccess returns the new Published.Plain for a system whose ingresses change to wanted at the given time.
+func computePlainHTTPAccess(s *State, sys System, wanted []Ingress, at time.Time) map[string]PlainAccess {
 	plain, inForce := map[string]PlainAccess{}, map[string]Ingress{}
-	maps.Copy(plain, sys.published().Plain)
+	maps.Copy(plain, sys.ingressRecord().Plain)
 	for _, in := range sys.Ingresses() {
 		for _, host := range in.Hosts {
 			inForce[host] = in
@@ -46,28 +45,28 @@ func plainHosts(s *State, sys System, wanted []Ingress, at time.Time) map[string
 				access = PlainAll
 			}
 			switch {
-			case in.TLS.Mode == TLSOff: // an entry still counts for the ingress in force
+			case in.TLS.Mode == TLSOff: // keep any entry, because it still applies to the currently deployed ingress
 			case access == "" || s.Certificates.At(host).Issued.NotAfter.After(at):
 				delete(plain, host)
-			case addsPasswords(inForce[was], in):
+			case addsAuthentication(inForce[was], in):
 				plain[host] = PlainPublic
 			default:
 				plain[host] = access
 			}
 		}
 	}
-	return plainAmong(plain, slices.Concat(sys.Ingresses(), wanted))
+	return filterPlainHTTPAccess(plain, slices.Concat(sys.Ingresses(), wanted))
 }
 
-func addsPasswords(old, next Ingress) bool {
+func addsAuthentication(old, next Ingress) bool {
 	return slices.ContainsFunc(next.Paths, func(p IngressPath) bool {
 		addsLogin := p.Auth != nil && !slices.ContainsFunc(old.Paths, func(o IngressPath) bool { return o.Auth != nil })
 		return addsLogin || len(p.BasicAuth) > 0 && !slices.ContainsFunc(old.Paths, func(o IngressPath) bool { return maps.Equal(o.BasicAuth, p.BasicAuth) })
 	})
 }
 
-// plainAmong returns the entries for those hosts of some ingresses that have TLS; nil if there is none.
-func plainAmong(plain map[string]PlainAccess, ingresses []Ingress) (kept map[string]PlainAccess) {
+// filterPlainHTTPAccess returns the entries of plain for the TLS hosts of the given ingresses, or nil if there are none.
+func filterPlainHTTPAccess(plain map[string]PlainAccess, ingresses []Ingress) (kept map[string]PlainAccess) {
 	for _, in := range ingresses {
 		for _, host := range in.Hosts {
 			if plain[host] == "" || in.TLS.Mode == TLSOff {
@@ -82,14 +81,14 @@ func plainAmong(plain map[string]PlainAccess, ingresses []Ingress) (kept map[str
 	return kept
 }
 
-// endPlain is for a host that has got a certificate. It never returns to plain HTTP by itself.
-func endPlain(s *State, host string) {
+// endPlainHTTPAccess stops serving a host by plain HTTP once it has a certificate. The host never falls back to plain HTTP automatically.
+func endPlainHTTPAccess(s *State, host string) {
 	for _, sys := range s.Systems.Refs("") {
-		if p := sys.published(); p.Plain[host] != "" {
+		if p := sys.ingressRecord(); p.Plain[host] != "" {
 			p.Plain = maps.Clone(p.Plain)
 			delete(p.Plain, host)
-			p.Plain = plainAmong(p.Plain, sys.AllIngresses())
-			putPublished(s, *sys, p)
+			p.Plain = filterPlainHTTPAccess(p.Plain, sys.AllIngresses())
+			putIngressRecord(s, *sys, p)
 		}
 	}
 }

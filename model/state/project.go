@@ -2,7 +2,7 @@ package state
 
 import "time"
 
-// SourceLanguage is the language in which a person wrote a model.
+// SourceLanguage is the language in which the user described a system: HCL or Compose.
 type SourceLanguage string
 
 // Languages of a source.
@@ -11,34 +11,34 @@ const (
 	LanguageCompose SourceLanguage = "compose"
 )
 
-// SourceFormat says what a model was made from, and with which defaults. It is empty in intents from before Version 22, so
-// read it with plan.FormatOf.
+// SourceFormat records a model's source language and the defaults that applied. It is empty in intents from before Version 22, so read it with
+// plan.FormatOf.
 type SourceFormat struct {
 	Language SourceLanguage `cbor:"1,keyasint,omitempty" json:"language,omitempty"`
 	// FirstTranslation says that the Compose file was translated by the rules of release a471ed3.
 	FirstTranslation bool `cbor:"2,keyasint,omitempty" json:"first_translation,omitempty"`
-	// SecondCopy says that the project's data gets a second copy by default.
+	// SecondCopy is set if the project's data is, by default, snapshotted to a second node.
 	SecondCopy bool `cbor:"3,keyasint,omitempty" json:"second_copy,omitempty"`
 }
 
-// ImageVersion tells people which container image a package is. The package itself cannot say so: its id would change, and
-// deployed services would restart.
+// ImageVersion tells users which container image a package came from. It is stored outside the package, because adding it would change the package's
+// id and restart deployed services.
 type ImageVersion struct {
-	Name    string    `cbor:"1,keyasint,omitempty" json:"name,omitempty"`    // in its registry; "" for a built image or an archive
-	Digest  string    `cbor:"2,keyasint,omitempty" json:"digest,omitempty"`  // of its manifest
-	Version string    `cbor:"3,keyasint,omitempty" json:"version,omitempty"` // of its program, if the image declares that
+	Name    string    `cbor:"1,keyasint,omitempty" json:"name,omitempty"`    // the image's name in its registry; empty for a built image or an archive
+	Digest  string    `cbor:"2,keyasint,omitempty" json:"digest,omitempty"`  // digest of the image manifest
+	Version string    `cbor:"3,keyasint,omitempty" json:"version,omitempty"` // version of the program in the image, if the image declares one
 	Created time.Time `cbor:"4,keyasint,omitzero" json:"created,omitzero"`
 }
 
-// SetProject replaces the Compose files of a system's newest intent. It is for an edit that leaves the model as it is, such as
-// a new comment, and for the first deploy after the upgrade to Version 22. Neither needs a new generation.
+// SetProject replaces the stored Compose files of a system's newest deployment (intent), without a new generation. It is used for an edit that leaves
+// the model unchanged, such as a new comment, and for the first deploy after the upgrade to Version 22.
 type SetProject struct {
 	System  string `cbor:"1,keyasint"`
 	Intent  uint64 `cbor:"2,keyasint"`
-	Project []byte `cbor:"3,keyasint"` // as in Source
-	// Images replace those of the intent's Source.
+	Project []byte `cbor:"3,keyasint"` // same format as Source.Project
+	// Images replaces Source.Images of the intent.
 	Images map[string]ImageVersion `cbor:"4,keyasint,omitempty"`
-	// Labels replace those of the intent's Source.
+	// Labels replaces Source.Labels of the intent.
 	Labels map[string]string `cbor:"5,keyasint,omitempty" json:",omitempty"`
 }
 
@@ -61,8 +61,8 @@ func (t *tx) setProject(c SetProject) Result {
 	return Result{}
 }
 
-// withProject returns a new intent with the fields of Version 22. The generation's secrets must have been committed.
-func withProject(s *State, in Intent, p Pending) Intent {
+// withProjectFields returns the new intent with the Compose fields of Version 22 set. The generation's secrets must be committed first.
+func withProjectFields(s *State, in Intent, p Pending) Intent {
 	if s.Version < ProjectFilesVersion {
 		return in
 	}
@@ -79,7 +79,7 @@ func withProject(s *State, in Intent, p Pending) Intent {
 		}
 	}
 	if in.Source.Format.Language == LanguageCompose {
-		in.Secrets = presentSecretVersions(s, in.System)
+		in.Secrets = currentSecretVersions(s, in.System)
 	}
 	return in
 }

@@ -5,16 +5,16 @@ import "slices"
 // Two containers on a node may publish one port number, if one publishes it only for TCP and the other only for UDP.
 // They then share one address, which chooses between them by protocol. Since SidecarVersion.
 
-// Protocol is a transport protocol, as a Publication writes it.
+// Protocol is a transport protocol (TCP or UDP), spelled as in a Publication.
 type Protocol string
 
-// The protocols of a port.
+// Values of Protocol.
 const (
 	TCP Protocol = "tcp"
 	UDP Protocol = "udp"
 )
 
-// OnlyProtocol returns the protocol of all items; "" if there are none, or if they differ.
+// OnlyProtocol returns the protocol that all endpoints of p use. It returns "" if p is empty or uses both TCP and UDP.
 func (p Publication) OnlyProtocol() Protocol {
 	all := p.Endpoints()
 	switch {
@@ -26,13 +26,13 @@ func (p Publication) OnlyProtocol() Protocol {
 	return TCP
 }
 
-// PortUse is what decides whether two ports can have the same number. The zero value shares its number with no port.
+// PortUse has the properties of a port that decide whether another port can use the same number. The zero value never shares its number.
 type PortUse struct {
 	protocol  Protocol
-	closedFor string // the system of a closed port
+	closedFor string // the system that may connect, if the port is closed; empty for a public port
 }
 
-// PortUse returns the use of one of the instance's fixed ports. ingresses are those of the instance's system.
+// PortUse returns the PortUse of one of the instance's fixed ports, given the ingresses of the instance's system.
 func (r InstanceSpec) PortUse(port string, ingresses []Ingress) PortUse {
 	use := PortUse{protocol: r.Publication(port).OnlyProtocol()}
 	if r.Closes(port) {
@@ -40,19 +40,18 @@ func (r InstanceSpec) PortUse(port string, ingresses []Ingress) PortUse {
 	}
 	leadsHere := func(b IngressBackend) bool { return b.Service == r.Service && b.Port == port }
 	hasIngress := slices.ContainsFunc(ingresses, func(in Ingress) bool { return slices.ContainsFunc(in.Backends(), leadsHere) })
-	if needsTCPToo := use.protocol == UDP && hasIngress; needsTCPToo || r.OnDemand != nil { // clients wake a service by port number
+	if needsTCPToo := use.protocol == UDP && hasIngress; needsTCPToo || r.OnDemand != nil { // a sleeping service is woken by port number alone, so it cannot share one
 		return PortUse{}
 	}
 	return use
 }
 
-// CanShareWith reports whether the two ports can have the same number. The kernel's rules close a number for both protocols,
-// so both ports must admit the same clients.
+// CanShareWith reports whether the two ports can have the same number. Firewall rules cover both protocols, so both must admit the same clients.
 func (u PortUse) CanShareWith(other PortUse) bool {
 	return u.protocol != "" && other.protocol != "" && u.protocol != other.protocol && u.closedFor == other.closedFor
 }
 
-// ReservedPortUse returns the use of a reserved port in the newest generation of its system.
+// ReservedPortUse returns the PortUse of a reserved port in the newest generation of its system.
 func (s *State) ReservedPortUse(port Reservation) PortUse {
 	if s.Version < SidecarVersion || port.Resource != "ports" || port.Scope != PortFixed {
 		return PortUse{}
@@ -73,9 +72,9 @@ func (s *State) SharesNumber(a, b *Instance, number int) bool {
 	return a.PortUse(a.PublishedAt(number), nil).CanShareWith(b.PortUse(b.PublishedAt(number), nil))
 }
 
-// mayReserveBeside reports whether a new reservation leaves the number's present holder its protocol. A generation may change the
-// protocols of its own system's ports, so those are left to the proposer.
-func mayReserveBeside(s *State, r, holder Reservation) bool {
+// canShareReservedNumber reports whether the new reservation r can use holder's port number with the other protocol. A generation may change the
+// protocols of its own system's ports, so the proposer checks conflicts within one system.
+func canShareReservedNumber(s *State, r, holder Reservation) bool {
 	if s.Version < SidecarVersion || r.Protocol == "" || r.Protocol == holder.Protocol || holder.Scope != PortFixed {
 		return false
 	}

@@ -6,13 +6,12 @@ import (
 	"strings"
 )
 
-// Publication lists where a port answers other machines, with spaces between the items: "tcp 192.0.2.1/udp". An empty one
-// does not say, and keeps nobody out.
+// Publication is a space-separated list of the endpoints at which a port is published, such as "tcp 192.0.2.1/udp". Empty means no restriction.
 type Publication string
 
-// Endpoint is an item of a Publication.
+// Endpoint is one item of a Publication: a protocol and, optionally, an IP address of the node.
 type Endpoint struct {
-	Address netip.Addr // invalid: all of the node's; unspecified: all of that family
+	Address netip.Addr // the zero Addr means all addresses of the node; 0.0.0.0 or :: means all of that family
 	UDP     bool
 }
 
@@ -29,7 +28,7 @@ func ParseEndpoint(text string) (e Endpoint, ok bool) {
 	return e, e.UDP || text == "tcp"
 }
 
-// Endpoints returns the items.
+// Endpoints parses the list, and skips invalid items.
 func (p Publication) Endpoints() (all []Endpoint) {
 	for text := range strings.FieldsSeq(string(p)) {
 		if e, ok := ParseEndpoint(text); ok {
@@ -39,7 +38,7 @@ func (p Publication) Endpoints() (all []Endpoint) {
 	return all
 }
 
-// Has reports whether an item covers an address of the node and a protocol.
+// Has reports whether the port is published at the given address and protocol.
 func (p Publication) Has(at Endpoint) bool {
 	return slices.ContainsFunc(p.Endpoints(), func(e Endpoint) bool {
 		wholeFamily := e.Address.IsUnspecified() && e.Address.Is4() == at.Address.Is4()

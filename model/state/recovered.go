@@ -6,33 +6,33 @@ import (
 	"time"
 )
 
-// KindRecover is the first intent of a system that came from the backup of another cluster. Its commit also gives custody
-// to the snapshots, so no instance ever exists without its data. It had settled there, so it is treated as a repair: a
-// failed instance is retried, and holds up no other.
+// KindRecover marks the first deployment (intent) of a system that is restored from another cluster's backup. Its commit also makes the snapshots
+// authoritative, so no instance ever exists without its data. The system worked in the old cluster, so the deployment counts as a repair: a failed
+// instance is retried, and blocks no other instance.
 const KindRecover = "recover"
 
-// Transplant says how a model that was written for another cluster is read in this one.
+// Transplant adapts a model from another cluster's backup to the nodes of this cluster.
 type Transplant struct {
-	Backup string `cbor:"1,keyasint"` // id of the backup that it came from
-	// Nodes has the names of nodes here, by their names in the model.
+	Backup string `cbor:"1,keyasint"` // id of the backup that the model came from
+	// Nodes maps the node names in the model to the names of nodes in this cluster.
 	Nodes map[string]string `cbor:"2,keyasint,omitempty"`
-	// Attributes are those that operators had given to the old nodes, by the name of a node here that lacks them.
+	// Attributes has the user-defined attributes of the old nodes, by the name of the replacement node that lacks them.
 	Attributes map[string]map[string]string `cbor:"3,keyasint,omitempty"`
 	Waived     []Waiver                     `cbor:"4,keyasint,omitempty"`
-	// Stopped names services that found no node, and must not start when they find one.
+	// Stopped names the services that could not be placed on any node, and must stay stopped even when a node becomes available.
 	Stopped []string `cbor:"5,keyasint,omitempty"`
 }
 
-// Waiver frees a service from its rules of one kind.
+// Waiver exempts a recovered service from one kind of placement rule.
 type Waiver struct {
 	Service string        `cbor:"1,keyasint"`
 	Rule    PlacementRule `cbor:"2,keyasint"`
 }
 
-// PlacementRule is a kind of rule, as the model calls it.
+// PlacementRule is a kind of placement rule, named as in the model.
 type PlacementRule string
 
-// Kinds of rule.
+// Values of PlacementRule.
 const (
 	RulePin          PlacementRule = "pin"
 	RuleConstraint   PlacementRule = "constraint"
@@ -41,29 +41,29 @@ const (
 	RuleMirror       PlacementRule = "mirror"
 )
 
-// RecoveredState is a component that a generation of KindRecover brings along.
+// RecoveredState is a volume or database that a recovery (KindRecover) restores from a backup.
 type RecoveredState struct {
 	Component string     `cbor:"1,keyasint"`           // key in State.Custody
-	Snapshots []Snapshot `cbor:"2,keyasint,omitempty"` // oldest first; the last one gets custody
+	Snapshots []Snapshot `cbor:"2,keyasint,omitempty"` // oldest first; the service starts from the last one
 	ServerSQL bool       `cbor:"3,keyasint,omitempty"` // see KeepsServerSQL
-	// Carrier is set if its data come with that server's, so no snapshot gets custody. Since Version 10.
+	// Carrier is the key of the server whose snapshot includes this data, if any. Snapshots are then not loaded. Since Version 10.
 	Carrier string `cbor:"4,keyasint,omitempty"`
 }
 
-// WithRecovered returns a copy of s with these states, to compose the generation that brings them.
+// WithRecovered returns a copy of s that includes the recovered data, for planning the generation that restores it.
 func (s *State) WithRecovered(states []RecoveredState, at time.Time) *State {
 	then := *s
-	addRecovered(&then, states, at)
+	addRecoveredData(&then, states, at)
 	return &then
 }
 
-// addRecovered begins a take-over without an old node for each state. So a snapshot that does not load gives way to an older one.
-func addRecovered(s *State, states []RecoveredState, at time.Time) {
+// addRecoveredData registers each recovered component as a failover without an old node, so that an older snapshot is tried if one fails.
+func addRecoveredData(s *State, states []RecoveredState, at time.Time) {
 	for _, r := range states {
 		if i, listed := slices.BinarySearch(s.Cluster.ServerSQL, r.Component); r.ServerSQL && !listed {
 			s.Cluster.ServerSQL = slices.Insert(slices.Clone(s.Cluster.ServerSQL), i, r.Component)
 		}
-		if r.Carrier != "" { // it gets the node of its carrier, and so does not start empty if that lacks the data
+		if r.Carrier != "" { // the component follows its server's node, so it does not start empty if the server lacks its data
 			putCustody(s, r.Component, Custody{Carrier: r.Carrier})
 		}
 		if len(r.Snapshots) == 0 {
@@ -82,7 +82,7 @@ func addRecovered(s *State, states []RecoveredState, at time.Time) {
 	}
 }
 
-// IsRecovered reports whether the data came from a backup, and no service has run on them since.
+// IsRecovered reports whether the data came from a backup, and no service has run on it since.
 func (c Custody) IsRecovered() bool {
 	return c.Node == "" && c.Attempt.Timeline == TakenOver(0, Snapshot{Generation: c.Attempt.First})
 }
@@ -91,8 +91,8 @@ func isRecovery(s *State, kind string) bool {
 	return s.Version >= RecoverVersion && kind == KindRecover
 }
 
-// overwrites describes what a recovery would replace; "" = nothing.
-func overwrites(s *State, p Pending) string {
+// describeRecoveryConflict describes the existing system or data that a recovery would overwrite, or returns "".
+func describeRecoveryConflict(s *State, p Pending) string {
 	if !isRecovery(s, p.Begin.Kind) {
 		return ""
 	}
@@ -110,7 +110,7 @@ func overwrites(s *State, p Pending) string {
 	return ""
 }
 
-// recoverSystem stores what a generation of KindRecover has beside its instances.
+// recoverSystem stores the recovered snapshots of a KindRecover generation, and marks its deployment as the last successful one.
 func recoverSystem(s *State, p Pending) {
 	if !isRecovery(s, p.Begin.Kind) {
 		return
@@ -119,6 +119,6 @@ func recoverSystem(s *State, p Pending) {
 	sys.Settled = sys.Intent
 	s.Systems = s.Systems.Set(sys.Name, sys)
 	for _, part := range p.Parts {
-		addRecovered(s, part.Recovered, p.Begin.At)
+		addRecoveredData(s, part.Recovered, p.Begin.At)
 	}
 }

@@ -5,33 +5,33 @@ import (
 	"slices"
 )
 
-// A generation can give an instance other settings under the same key. Its spec has them at once, so a start uses them. Until its
-// node reports that the running program has them too, the generation neither opens nor settles.
+// A generation can change an instance's settings without changing its key. The spec has the new settings at once, so any start uses them. The
+// deployment does not proceed or finish until the node reports that the running program has reloaded them.
 
-// Reload names settings of an instance: in a Part the new ones, in a Generation those that it has replaced.
+// Reload has the settings of one instance: the new settings in a Part, or the replaced settings in a Generation.
 type Reload struct {
 	Instance string            `cbor:"1,keyasint"`
 	Settings map[string]string `cbor:"2,keyasint,omitempty"`
 }
 
-// Reloading says that the program of an instance may not have the settings of its spec yet.
+// Reloading marks an instance whose running program may not have loaded its new settings yet.
 type Reloading struct {
-	Generation uint64 `cbor:"1,keyasint"` // that has changed them
-	// Accepted are the last settings that the program has taken.
+	Generation uint64 `cbor:"1,keyasint"` // the generation that changed the settings
+	// Accepted has the last settings that the program loaded successfully.
 	Accepted map[string]string `cbor:"2,keyasint,omitempty" json:",omitempty"`
-	// Refusal says why it does not take the new ones; "" while its node has not answered.
+	// Refusal says why the program rejected the new settings. It is empty until the node reports a result.
 	Refusal string `cbor:"3,keyasint,omitempty" json:",omitempty"`
 }
 
-// AwaitsReload reports whether an instance that is to go on running lacks its settings.
+// AwaitsReload reports whether an instance that keeps running has yet to load its new settings.
 func (r Instance) AwaitsReload() bool {
 	return r.Reloading != nil && r.Phase == Active && !r.Obsolete && r.Halted == ""
 }
 
-// RefusesReload reports whether it has refused them. That counts as a failure of the deployment, although it serves on.
+// RefusesReload reports whether the instance has rejected its new settings. That fails the deployment, although the instance keeps serving.
 func (r Instance) RefusesReload() bool { return r.AwaitsReload() && r.Reloading.Refusal != "" }
 
-// Failure returns why an instance has failed, or refuses its settings.
+// Failure returns why an instance has failed, or has rejected its new settings.
 func (r Instance) Failure() (why string, failed bool) {
 	if r.RefusesReload() {
 		return r.Reloading.Refusal, true
@@ -39,8 +39,8 @@ func (r Instance) Failure() (why string, failed bool) {
 	return r.Reason, r.Phase == Failed
 }
 
-// reload applies the settings of a part. It comes before the part's instances are added, because a key may return with other settings.
-func (t *tx) reload(part Part, g *Generation) {
+// applyNewSettings stores the changed settings in a Part. It runs before instances are added, because a key may return with other settings.
+func (t *tx) applyNewSettings(part Part, g *Generation) {
 	if t.s.Version < ReloadVersion {
 		return
 	}
@@ -67,24 +67,24 @@ func (t *tx) reload(part Part, g *Generation) {
 	}
 }
 
-// reloaded applies a report of Reloaded.
-func (t *tx) reloaded(r Instance, item Report) {
+// applyReloadReport records a node's report that an instance has loaded or rejected its new settings.
+func (t *tx) applyReloadReport(r Instance, item Report) {
 	if item.Reason == "" {
 		r.Reloading = nil
 		t.setInstance(r)
 	} else {
-		t.setRefusal(r, cut(item.Reason, MaxOutput))
+		t.setReloadRefusal(r, cut(item.Reason, MaxOutput))
 	}
 }
 
-func (t *tx) setRefusal(r Instance, why string) {
-	pending := *r.Reloading // older States share the pointer
+func (t *tx) setReloadRefusal(r Instance, why string) {
+	pending := *r.Reloading // copy the struct, because older States share the pointer
 	pending.Refusal = why
 	r.Reloading = &pending
 	t.setInstance(r)
 }
 
-// SpecAt returns the spec of an instance with the settings that it had in a generation which is still kept.
+// SpecAt returns the spec of an instance with the settings that it had in the given generation, which must still be in the history.
 func (s *State) SpecAt(key string, generation uint64) (InstanceSpec, bool) {
 	r, known := s.Specs.Get(key)
 	for n := generation + 1; r.Replicates && n <= s.Systems.At(r.System).Generation; n++ {

@@ -6,24 +6,24 @@ import (
 	"time"
 )
 
-// Remote is a place outside the cluster that holds backups. Their list is on the remote, not in State.
+// Remote is a backup destination outside the cluster, such as an S3 bucket. The list of its backups is stored on the remote, not in State.
 type Remote struct {
 	RemoteConfig
 	Revision uint64 `cbor:"20,keyasint"` // log index of the last SetRemote
-	// Claim is the log index of the last ClaimRemote. Only its proposer works on the remote; 0 = nobody.
+	// Claim is the log index of the last ClaimRemote. Only the leader that proposed it may work on the remote. Zero means unclaimed.
 	Claim uint64                    `cbor:"21,keyasint,omitempty"`
 	Tasks map[RemoteTask]TaskRecord `cbor:"22,keyasint,omitempty"`
 	Last  BackupRecord              `cbor:"23,keyasint,omitzero"`
-	// Damage is what the last check has found, as far as no backup has repaired it.
+	// Damage is the damage that the last check found and that no later backup has repaired.
 	Damage RemoteFailure `cbor:"24,keyasint,omitzero"`
-	// Past has the attempts at a backup before the last one, oldest first. Of a repeated failure it has the last. Since Version 8.
+	// Past has the earlier backup attempts, oldest first. Of repeated failures with one cause, only the last is kept. Since Version 8.
 	Past []PastBackup `cbor:"25,keyasint,omitempty" json:",omitempty"`
-	// Traffic is that of the month of the last task, and TrafficBefore that of the one before. Since Version 14.
+	// Traffic is the traffic in the month of the last task, and TrafficBefore is the traffic of the previous recorded month. Since Version 14.
 	Traffic       Traffic `cbor:"26,keyasint,omitzero" json:",omitzero"`
 	TrafficBefore Traffic `cbor:"27,keyasint,omitzero" json:",omitzero"`
 }
 
-// Traffic is what the leader's work on a remote has cost in one month.
+// Traffic counts the leader's requests and transferred bytes for one backup remote in one month.
 type Traffic struct {
 	Month    string `cbor:"1,keyasint"` // such as 2027-01, in UTC
 	Requests int64  `cbor:"2,keyasint"`
@@ -41,78 +41,78 @@ func (r Remote) withTraffic(more Traffic) Remote {
 	return r
 }
 
-// PastBackup is an earlier attempt at a backup. The remote may have dropped it since.
+// PastBackup is an earlier backup attempt. The backup itself may have been deleted since.
 type PastBackup struct {
 	At    time.Time    `cbor:"1,keyasint"`
-	Cause FailureCause `cbor:"2,keyasint,omitempty"` // "": it succeeded
+	Cause FailureCause `cbor:"2,keyasint,omitempty"` // empty if the backup succeeded
 }
 
-// RemoteConfig is what an operator says about a remote, and its keys.
+// RemoteConfig has the user's settings for a backup remote, and the remote's keys.
 type RemoteConfig struct {
 	Name     string         `cbor:"1,keyasint"`
 	URL      string         `cbor:"2,keyasint"`           // without a password
-	Secret   []byte         `cbor:"3,keyasint"`           // the login and the keys, encrypted for managers
+	Secret   []byte         `cbor:"3,keyasint"`           // the credentials and encryption keys, encrypted so that only managers can read them
 	Keep     time.Duration  `cbor:"4,keyasint,omitempty"` // the age at which a backup expires
-	Lock     time.Duration  `cbor:"5,keyasint,omitempty"` // how long the provider protects objects; 0 = not at all
-	Rate     int64          `cbor:"6,keyasint,omitempty"` // of uploads, in bytes a second; 0 = no limit
-	ReadOnly ReadOnlyReason `cbor:"7,keyasint,omitempty"` // "" = this cluster writes it
-	Since    time.Time      `cbor:"8,keyasint"`           // when it was added, or ReadOnly last changed
-	// Owner is the name under which this cluster writes. It is random, because a recovered cluster has its original's id.
+	Lock     time.Duration  `cbor:"5,keyasint,omitempty"` // how long the storage provider protects objects from deletion; 0 means no lock
+	Rate     int64          `cbor:"6,keyasint,omitempty"` // upload limit in bytes per second; 0 means no limit
+	ReadOnly ReadOnlyReason `cbor:"7,keyasint,omitempty"` // empty if this cluster writes to the remote
+	Since    time.Time      `cbor:"8,keyasint"`           // when the remote was added, or ReadOnly last changed
+	// Owner identifies this cluster as the remote's writer. It is random, because a recovered cluster has the same id as the original.
 	Owner string `cbor:"9,keyasint,omitempty"`
-	// KeyHolders is the result of plan.KeyHolders when the newest key was made.
+	// KeyHolders is the value that plan.KeyHolders returned when the newest encryption key was created.
 	KeyHolders string `cbor:"10,keyasint,omitempty"`
-	// LoginCA is the result of plan.Managers when the login was set; "" = there is none.
+	// LoginCA is the value that plan.Managers returned when the credentials were set. It is empty if there are no credentials.
 	LoginCA string `cbor:"11,keyasint,omitempty"`
 }
 
 // Writable reports whether this cluster makes backups on the remote.
 func (r RemoteConfig) Writable() bool { return r.ReadOnly == "" }
 
-// ReadOnlyReason says why a cluster does not write a remote.
+// ReadOnlyReason says why the cluster does not write to a backup remote.
 type ReadOnlyReason string
 
 // Values of ReadOnlyReason.
 const (
-	ReadOnlyChosen    ReadOnlyReason = "chosen"     // by an operator
-	ReadOnlyRecovered ReadOnlyReason = "recovered"  // the cluster was made from a backup, and its original may still run
-	ReadOnlyTakenOver ReadOnlyReason = "taken-over" // another cluster writes it now
+	ReadOnlyChosen    ReadOnlyReason = "chosen"     // a user made the remote read-only
+	ReadOnlyRecovered ReadOnlyReason = "recovered"  // this cluster was recovered from a backup, and the original cluster may still be running
+	ReadOnlyTakenOver ReadOnlyReason = "taken-over" // another cluster now writes to the remote
 )
 
-// RemoteTask is a kind of work that the leader does on a remote.
+// RemoteTask is a kind of work that the leader does on a backup remote, such as a backup, prune or check.
 type RemoteTask string
 
 // Values of RemoteTask.
 const (
 	TaskBackup       RemoteTask = "backup"
 	TaskPrune        RemoteTask = "prune"
-	TaskCheck        RemoteTask = "check"         // whether all that the backups need is there
+	TaskCheck        RemoteTask = "check"         // checks that all objects needed by the backups exist
 	TaskReadData     RemoteTask = "read-data"     // a check that also reads every byte
-	TaskPruneDamaged RemoteTask = "prune-damaged" // a prune that also drops the backups that are not whole
+	TaskPruneDamaged RemoteTask = "prune-damaged" // a prune that also deletes incomplete or damaged backups
 )
 
-// Valid reports whether t is one of the values above.
+// Valid reports whether t is a known RemoteTask.
 func (t RemoteTask) Valid() bool { return t.Writes() || t == TaskCheck || t == TaskReadData }
 
 // Writes reports whether the task needs a writable remote.
 func (t RemoteTask) Writes() bool { return t == TaskBackup || t == TaskPrune || t == TaskPruneDamaged }
 
-// TaskRecord is the last attempt at a task.
+// TaskRecord describes the last run of a task on a backup remote.
 type TaskRecord struct {
 	Requested uint64        `cbor:"1,keyasint,omitempty"` // log index of the last RequestTask
-	Index     uint64        `cbor:"2,keyasint,omitempty"` // of the State with which the attempt began
-	At        time.Time     `cbor:"3,keyasint,omitzero"`  // when it ended
-	Summary   string        `cbor:"4,keyasint,omitempty"` // for people
+	Index     uint64        `cbor:"2,keyasint,omitempty"` // log index of the State at the start of the run
+	At        time.Time     `cbor:"3,keyasint,omitzero"`  // when the run ended
+	Summary   string        `cbor:"4,keyasint,omitempty"` // result text for the user
 	Failure   RemoteFailure `cbor:"5,keyasint,omitzero"`
 }
 
-// RemoteFailure is something wrong with a remote; the zero value is nothing.
+// RemoteFailure describes a failure of a backup remote. The zero value means no failure.
 type RemoteFailure struct {
 	Cause   FailureCause `cbor:"1,keyasint"`
 	Message string       `cbor:"2,keyasint"`
-	Since   time.Time    `cbor:"3,keyasint"` // of the first in a row
+	Since   time.Time    `cbor:"3,keyasint"` // time of the first of the consecutive failures
 }
 
-// FailureCause selects the hint for a RemoteFailure.
+// FailureCause classifies a RemoteFailure, and selects the hint that the user is shown.
 type FailureCause string
 
 // Values of FailureCause.
@@ -120,12 +120,12 @@ const (
 	CauseLogin       FailureCause = "login"
 	CauseFull        FailureCause = "full"
 	CauseUnavailable FailureCause = "unavailable"
-	CauseMissing     FailureCause = "missing" // the place holds no backups any more
+	CauseMissing     FailureCause = "missing" // the remote's location no longer contains any backups
 	CauseDamaged     FailureCause = "damaged"
-	CauseLost        FailureCause = "lost"      // older backups are damaged, and the newest is whole
-	CauseKeys        FailureCause = "keys"      // the cluster cannot open the remote's keys
+	CauseLost        FailureCause = "lost"      // older backups are damaged, but the newest is intact
+	CauseKeys        FailureCause = "keys"      // the cluster cannot decrypt the remote's keys
 	CauseSource      FailureCause = "source"    // the cluster could not read a part of its own data
-	CauseLifecycle   FailureCause = "lifecycle" // a rule of the bucket will take objects away
+	CauseLifecycle   FailureCause = "lifecycle" // a lifecycle rule of the bucket will delete objects
 	CauseOther       FailureCause = "other"
 )
 
@@ -133,57 +133,57 @@ const (
 type BackupRecord struct {
 	ID string    `cbor:"1,keyasint"`
 	At time.Time `cbor:"2,keyasint"`
-	// Setup is a digest of the deployments, secrets and keys in it.
+	// Setup is a digest of the deployments, secrets and keys in the backup.
 	Setup string `cbor:"3,keyasint"`
 }
 
-// OffsiteCopy describes the newest snapshot of a component on a remote.
+// OffsiteCopy describes the newest snapshot of a volume or database on a backup remote.
 type OffsiteCopy struct {
 	Generation uint64    `cbor:"1,keyasint"`
 	ID         string    `cbor:"2,keyasint"`
-	Taken      time.Time `cbor:"3,keyasint"`           // the snapshot's At
-	Uploaded   time.Time `cbor:"4,keyasint"`           // the time of the first backup with it
-	Verified   uint64    `cbor:"5,keyasint,omitempty"` // generation of the newest verified snapshot there; 0 = none
+	Taken      time.Time `cbor:"3,keyasint"`           // when the snapshot was taken
+	Uploaded   time.Time `cbor:"4,keyasint"`           // time of the first backup that included the snapshot
+	Verified   uint64    `cbor:"5,keyasint,omitempty"` // number of the newest verified snapshot on the remote; 0 if there is none
 }
 
-// OffsiteKey returns the key in State.Offsite.
+// OffsiteKey returns the key in State.Offsite for a component's newest snapshot on a backup remote.
 func OffsiteKey(remote, component string) string { return remote + "/" + component }
 
-// SetRemote adds or changes a remote. It ends the claim on it.
+// SetRemote is the command that adds or changes a backup remote. It cancels the leader's claim on the remote.
 type SetRemote struct {
 	Config   RemoteConfig `cbor:"1,keyasint"`
-	Revision uint64       `cbor:"2,keyasint"` // that is replaced; 0 for a new remote
+	Revision uint64       `cbor:"2,keyasint"` // the expected Remote.Revision; 0 for a new remote
 }
 
-// RemoveRemote forgets a remote. Its backups stay where they are.
+// RemoveRemote is the command that removes a backup remote from the cluster. The backups on the remote are not deleted.
 type RemoveRemote struct {
 	Name string `cbor:"1,keyasint"`
-	// DropSnapshots gives up the snapshots that no node has. Without it, they refuse the removal.
+	// DropSnapshots discards the snapshots that exist only on the remote. Without it, the removal is refused if there are any.
 	DropSnapshots bool `cbor:"2,keyasint,omitempty"`
 }
 
-// ClaimRemote makes its proposer the only one that works on a remote.
+// ClaimRemote is the command with which the leader gets the exclusive right to work on a backup remote.
 type ClaimRemote struct {
 	Name     string `cbor:"1,keyasint"`
 	Revision uint64 `cbor:"2,keyasint"`
 }
 
-// RequestTask asks whoever leads for a task. It is done once TaskRecord.Index has reached the index of the request.
+// RequestTask asks the leader to run a task on a backup remote. The task is done once TaskRecord.Index reaches the log index of the request.
 type RequestTask struct {
 	Name string     `cbor:"1,keyasint"`
 	Task RemoteTask `cbor:"2,keyasint"`
 }
 
-// RecordTask stores the outcome of a task. Without a Task it stores only Copies, which may not fit into one entry.
+// RecordTask stores the result of a task on a backup remote. With an empty Task it stores only Copies, which may need several log entries.
 type RecordTask struct {
 	Name    string                 `cbor:"1,keyasint"`
 	Claim   uint64                 `cbor:"2,keyasint"`
 	Task    RemoteTask             `cbor:"3,keyasint,omitempty"`
 	Record  TaskRecord             `cbor:"4,keyasint,omitzero"`
-	Backup  BackupRecord           `cbor:"5,keyasint,omitzero"`  // zero: none was made
-	Copies  map[string]OffsiteCopy `cbor:"6,keyasint,omitempty"` // changes, by component; one without an ID is gone
+	Backup  BackupRecord           `cbor:"5,keyasint,omitzero"`  // zero if the task created no backup
+	Copies  map[string]OffsiteCopy `cbor:"6,keyasint,omitempty"` // changed entries of State.Offsite, by component; an empty ID deletes the entry
 	Damage  RemoteFailure          `cbor:"7,keyasint,omitzero"`  // replaces Remote.Damage
-	Traffic Traffic                `cbor:"8,keyasint,omitzero"`  // since the last record
+	Traffic Traffic                `cbor:"8,keyasint,omitzero"`  // traffic since the previous RecordTask
 }
 
 func (SetRemote) command()    {}
@@ -216,7 +216,7 @@ func (t *tx) removeRemote(c RemoveRemote) Result {
 	if only := t.s.OnlyOnRemote(c.Name); len(only) > 0 && !c.DropSnapshots {
 		return refuse(ErrConflict, "only remote %s has snapshot %d of %s", c.Name, only[0].Generation, only[0].Service)
 	}
-	if res := t.releaseFromRemote(t.s.OnRemote(c.Name)); res.Code != OK {
+	if res := t.removeSnapshotsFromRemote(t.s.OnRemote(c.Name)); res.Code != OK {
 		return res
 	}
 	t.s.Remotes = t.s.Remotes.Delete(c.Name)
@@ -239,7 +239,7 @@ func (t *tx) claimRemote(c ClaimRemote) Result {
 	return Result{}
 }
 
-func (t *tx) requestTask(c RequestTask) Result {
+func (t *tx) requestRemoteTask(c RequestTask) Result {
 	r, known := t.s.Remotes.Get(c.Name)
 	switch {
 	case !known:
@@ -255,7 +255,7 @@ func (t *tx) requestTask(c RequestTask) Result {
 	return Result{}
 }
 
-func (t *tx) recordTask(c RecordTask) Result {
+func (t *tx) recordRemoteTask(c RecordTask) Result {
 	r := t.s.Remotes.At(c.Name)
 	switch {
 	case r.Claim == 0 || r.Claim != c.Claim:
@@ -284,8 +284,8 @@ func (t *tx) recordTask(c RecordTask) Result {
 	if t.s.Version >= pastVersion && c.Task == TaskBackup && !before.At.IsZero() && !repeated {
 		r.Past = appendBounded(r.Past, PastBackup{At: before.At, Cause: before.Failure.Cause}, MaxPastBackups)
 	}
-	c.Record.Requested, c.Record.Failure = before.Requested, c.Record.Failure.following(before.Failure)
-	r.Damage = c.Damage.following(r.Damage)
+	c.Record.Requested, c.Record.Failure = before.Requested, c.Record.Failure.withStartTimeOf(before.Failure)
+	r.Damage = c.Damage.withStartTimeOf(r.Damage)
 	t.s.Remotes = t.s.Remotes.Set(r.Name, r.withTask(c.Task, c.Record))
 	return Result{}
 }
@@ -295,7 +295,7 @@ func appendBounded[T any](list []T, item T, limit int) []T {
 	return slices.Concat(list[max(0, len(list)+1-limit):], []T{item})
 }
 
-func (f RemoteFailure) following(before RemoteFailure) RemoteFailure {
+func (f RemoteFailure) withStartTimeOf(before RemoteFailure) RemoteFailure {
 	if f.Cause != "" && before.Cause != "" {
 		f.Since = before.Since
 	}

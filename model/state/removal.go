@@ -138,9 +138,9 @@ func (t *tx) dropNode(n Node, at time.Time) {
 	forgetKnownPorts(t.s, func(p KnownPort) bool { return p.Node == n.ID })
 	t.lose(n.ID, "node "+n.Name+" was removed")
 	for key := range t.s.Leases.All() {
-		t.revoke(n.ID, key)
+		t.revokeLeases(n.ID, key)
 	}
-	t.inherit(n, at)
+	t.reassignDataOfRemovedNode(n, at)
 }
 
 func (t *tx) replaceKeys(c ReplaceKeys) Result {

@@ -116,7 +116,7 @@ func doesWithout(s *State, r, d Instance) bool {
 // MissesOthers reports whether r needs an instance that is moving, or whose node is down or has only just come back: a peer, or a
 // dependency at any depth. If r is unhealthy meanwhile, a restart would not help.
 func MissesOthers(s *State, r Instance) bool {
-	return awaitsMove(s, r) || needsAny(s, r, func(o Instance) bool { return o.Phase == Lost || o.ServedIn != 0 || awaitsMove(s, o) }, map[string]bool{})
+	return isWaitingForDependency(s, r) || needsAny(s, r, func(o Instance) bool { return o.Phase == Lost || o.ServedIn != 0 || isWaitingForDependency(s, o) }, map[string]bool{})
 }
 
 // NeedsOtherNodes is MissesOthers for a node that is cut off, and cannot know which of the others it reaches.

@@ -7,67 +7,68 @@ import (
 	"time"
 )
 
-// A database server can stream its data to replicas on other nodes. Replicas are not instances: they come and go without a
-// generation. The server replicates, and the log only says which replicas have every acknowledged commit.
+// A database server can stream its data to replicas on other nodes. Replicas are not instances: adding or removing one needs no generation. The
+// server does the replication, and the log only records which replicas have every acknowledged commit.
 //
-// The primary derives from State for whom its commits wait (CommitRuleOf). So it stops waiting for a replica only after the
-// log has ceased to call that one Sync, and a former primary never does.
+// The primary derives from State which replicas its commits wait for (CommitRuleOf). So it stops waiting for a replica only after the log no longer
+// marks that replica as Sync, and a former primary never stops waiting.
 
-// ReplicaStatus says how far a replica can be relied on.
+// ReplicaStatus says whether commits wait for a replica, and whether the replica has all of them.
 type ReplicaStatus string
 
-// A replica goes through these in order, and back to Async at any time.
+// Values of ReplicaStatus. A replica advances through them in order, and can return to Async at any time.
 const (
-	Async      ReplicaStatus = "async"       // commits do not wait for it; it may have no data yet
-	CatchingUp ReplicaStatus = "catching-up" // commits wait for it, but it may lack earlier ones
-	Sync       ReplicaStatus = "sync"        // it has every acknowledged commit, and may be promoted
+	Async      ReplicaStatus = "async"       // commits do not wait for the replica, which may have no data yet
+	CatchingUp ReplicaStatus = "catching-up" // commits wait for the replica, but it may lack earlier commits
+	Sync       ReplicaStatus = "sync"        // the replica has every acknowledged commit, and may be promoted
 )
 
-// Replica is a node that keeps a standby of a server.
+// Replica describes the standby copy of a database server or mirrored disk on one node.
 type Replica struct {
 	Node   string        `cbor:"1,keyasint"`
 	Status ReplicaStatus `cbor:"2,keyasint"`
-	// Revision is the log index at which Status was set. A command that was decided earlier is refused.
+	// Revision is the log index at which Status was set. A command that is based on an earlier revision is refused.
 	Revision uint64 `cbor:"3,keyasint"`
-	Port     int    `cbor:"4,keyasint,omitempty"` // on which the standby answers queries; 0 = it does not
-	Problem  string `cbor:"5,keyasint,omitempty"` // why its node cannot keep the standby; "" = it can
-	// Unproven says that it was Sync when the cluster was rebuilt, or was nominated, and has had no status since. Only a person may promote it.
+	Port     int    `cbor:"4,keyasint,omitempty"` // port on which the replica answers queries; 0 if it does not
+	Problem  string `cbor:"5,keyasint,omitempty"` // why the node cannot run the replica; empty if it can
+	// Unproven marks a replica that may lack commits, so only a user may promote it. It was Sync when the cluster was rebuilt, or was nominated, and
+	// its status has not been set since.
 	Unproven bool `cbor:"10,keyasint,omitempty" json:",omitempty"`
-	// Whole says that it has every acknowledged commit, although it does not follow the primary. That acknowledges nothing meanwhile.
+	// Whole marks a replica that has every acknowledged commit, but does not stream from the primary. The primary acknowledges no commits meanwhile.
 	Whole bool `cbor:"11,keyasint,omitempty" json:",omitempty"`
-	// Difference is "" unless a comparison has found that this side of a mirror has other data than the primary. Since Version 20.
+	// Difference is empty unless a comparison found that this copy of a mirror differs from the primary's. Since Version 20.
 	Difference Difference `cbor:"70,keyasint,omitempty" json:",omitempty"`
-	// Replaces is the node that had this side of a mirror before, until this one is Sync. Since Version 20.
+	// Replaces is the node that held this copy of a mirror before. It is cleared once this replica is Sync. Since Version 20.
 	Replaces string `cbor:"71,keyasint,omitempty" json:",omitempty"`
 }
 
 // HasAll reports whether the replica has every acknowledged commit.
 func (x Replica) HasAll() bool { return x.Status == Sync || x.Whole }
 
-// Replication names the replicas of a server. It exists from the server's first start for as long as its Custody.
+// Replication records the primary and the replicas of a server. It is created at the server's first start, and deleted with its Custody record.
 type Replication struct {
-	// Primary and Timeline are those of the custody. When they change, all replicas are Async again.
+	// Primary and Timeline are copied from the server's Custody record. When either changes, all replicas become Async again.
 	Primary  string    `cbor:"1,keyasint"`
 	Timeline string    `cbor:"2,keyasint,omitempty"`
-	Replicas []Replica `cbor:"3,keyasint,omitempty"` // in the order in which they are preferred for a promotion
+	Replicas []Replica `cbor:"3,keyasint,omitempty"` // in order of preference for a promotion
 	Revision uint64    `cbor:"4,keyasint"`           // log index of the last change of a node or a status
-	// Promoting says that Primary was a replica, and that no instance has become active there yet.
+	// Promoting is set while Primary is a newly promoted replica on which no instance has become active yet.
 	Promoting bool `cbor:"5,keyasint,omitempty"`
-	// Forks says that the data which are being promoted may lack commits, and so begin a history of their own.
+	// Forks is set if the copy being promoted may lack commits, and therefore begins a new timeline.
 	Forks bool `cbor:"10,keyasint,omitempty" json:",omitempty"`
-	// Failure says why the primary cannot commit, although its node is up; "" = nothing is known.
+	// Failure says why the primary cannot commit, although its node is up. It is empty if no failure is known.
 	Failure string `cbor:"11,keyasint,omitempty" json:",omitempty"`
-	// Cause is the code of Failure; "" if that was reported before Version 17.
+	// Cause is the machine-readable code for Failure. It is empty if the failure was reported before Version 17.
 	Cause PrimaryCause `cbor:"20,keyasint,omitempty" json:",omitempty"`
-	// Behind says that the primary has lost WAL that a replica has. It does not start again.
+	// Behind is set if the primary has lost WAL that a replica has. Such a primary is not started again.
 	Behind bool `cbor:"12,keyasint,omitempty" json:",omitempty"`
-	// Deposed says that the primary can give up no replica, and that one may take its place at once.
+	// Deposed is set while the primary may not stop waiting for any replica, so that a replica can be promoted at once.
 	Deposed bool `cbor:"13,keyasint,omitempty" json:",omitempty"`
-	// Suspects are the nodes on which the primary was deposed lately. It goes back there only if a person or a dead node makes it.
+	// Suspects lists the nodes on which the primary recently failed and was deposed. It returns there only on request or after a node failure.
 	Suspects []string `cbor:"14,keyasint,omitempty" json:",omitempty"`
-	// Volume names the shared volume whose data the server has instead: see conversion.go. Since Version 16.
+	// Volume names the shared volume whose data this server has taken over: see conversion.go. Since Version 16.
 	Volume string `cbor:"15,keyasint,omitempty" json:",omitempty"`
-	// Since is the log index at which a mirror's disk first served. Since Version 19.
+	// Since is the log index at which a mirrored disk first became active. Since Version 19.
 	Since uint64 `cbor:"70,keyasint,omitempty" json:",omitempty"`
 	// Compared is when the last comparison of a mirror's copies ended; zero if there was none. Since Version 20.
 	Compared time.Time `cbor:"71,keyasint,omitzero" json:",omitzero"`
@@ -83,7 +84,7 @@ func (r Replication) Replica(node string) (Replica, bool) {
 	return Replica{}, false
 }
 
-// Nodes returns the nodes of the replicas that have one of the statuses; of all, if none is given.
+// Nodes returns the node ids of the replicas that have one of the given statuses, or of all replicas if no status is given.
 func (r Replication) Nodes(statuses ...ReplicaStatus) (nodes []string) {
 	for _, x := range r.Replicas {
 		if len(statuses) == 0 || slices.Contains(statuses, x.Status) {
@@ -99,18 +100,18 @@ func (r Replication) keepsWhole() bool {
 
 // CommitRule says what a server waits for before it acknowledges a commit.
 type CommitRule struct {
-	Nodes   []string // each of their replicas has flushed it
-	Blocked bool     // it acknowledges nothing
-	// Epoch and Index are those of the State that it is from.
+	Nodes   []string // a commit waits until the replica on each of these nodes has flushed it
+	Blocked bool     // the server acknowledges no commits at all
+	// Epoch and Index identify the State from which the rule was derived.
 	Epoch, Index uint64
 }
 
-// OlderThan reports whether r must not replace the other rule. A node's State can be an older one after a reboot.
+// OlderThan reports whether r comes from an older State than other, and so must not replace it. A node's State can be outdated after a reboot.
 func (r CommitRule) OlderThan(other CommitRule) bool {
 	return r.Epoch < other.Epoch || r.Epoch == other.Epoch && r.Index < other.Index
 }
 
-// CommitRuleOf returns the rule for a component's server on a node.
+// CommitRuleOf returns which replicas the given server on node must wait for before it acknowledges a commit.
 func CommitRuleOf(s *State, component, node string) CommitRule {
 	rule := CommitRule{Blocked: true, Epoch: s.Cluster.Epoch, Index: s.Index}
 	if held, exists := s.Custody.Get(component); exists && held.Node != node {
@@ -122,24 +123,24 @@ func CommitRuleOf(s *State, component, node string) CommitRule {
 	return rule
 }
 
-// PolicyOf is Policy for the key of a custody.
+// PolicyOf returns the data policy of the service that a State.Custody key belongs to.
 func (s *State) PolicyOf(component string) StatePolicy {
 	system, service, _ := SplitCustodyKey(component)
 	return s.Policy(system, service)
 }
 
-// LeaseKeyOf returns the key of a component's lease.
+// LeaseKeyOf returns the State.Leases key of the service that a State.Custody key belongs to.
 func LeaseKeyOf(component string) string {
 	system, service, _ := SplitCustodyKey(component)
 	return LeaseKey(system, service)
 }
 
-// CanPromote is the gate of a promotion. It returns "" if the command may be applied now, else why not.
+// CanPromote returns the reason why a replica cannot be promoted now, or "" if it can.
 func CanPromote(s *State, c Promote) string {
 	all := s.Replication.At(c.Component)
 	switch replica, _ := all.Replica(c.Node); {
 	case s.Version >= DeposalVersion && c.Unproven && c.Node == all.Primary && all.Failure != "" && c.Base == all.Revision:
-		// A person accepts the data of a primary that is behind, or cannot compare them.
+		// The user accepts the data of a primary that is behind a replica, or that cannot compare its data with one.
 	case !replica.HasAll() && (!replica.Unproven || !c.Unproven) || replica.Revision != c.Base:
 		return fmt.Sprintf("the replica on %s may lack acknowledged commits", s.NodeName(c.Node))
 	case s.Nodes.At(c.Node).Down:
@@ -153,8 +154,8 @@ func CanPromote(s *State, c Promote) string {
 	return ""
 }
 
-// SwitchoverTo returns the node that can have the data of stopped instance r without a final snapshot; "" = none. That is its
-// successor's node if that has a replica in sync, and r's own if the move was called off.
+// SwitchoverTo returns the node that can take over the data of the stopped instance r without a final snapshot, or "". That is the node of r's
+// successor if it has a replica in sync, or r's own node if the move was cancelled.
 func SwitchoverTo(s *State, r Instance) string {
 	held := s.Custody.At(r.CustodyKey())
 	switch {
@@ -170,7 +171,7 @@ func SwitchoverTo(s *State, r Instance) string {
 	return to
 }
 
-// InstancesAndReplicasOn yields the instances on a node, and those that would fail over to its replicas. It needs their packages.
+// InstancesAndReplicasOn yields the instances on a node, and the instances that would fail over to its replicas. The node needs the packages of both.
 func (s *State) InstancesAndReplicasOn(node string) iter.Seq[*Instance] {
 	return func(yield func(*Instance) bool) {
 		for _, r := range s.Instances.Refs(node + "/") {

@@ -6,49 +6,49 @@ import (
 	"github.com/tidwall/btree"
 )
 
-// rows is a Table without the type of its values, which it holds by pointers. The values never change.
+// untypedTable is the non-generic core of Table. It stores pointers to values, and the values never change.
 //
-// No field and no signature of a method names tree, or each package that sees State would compile the B-tree. Nor may
-// the methods that Table calls be inlined.
-type rows struct {
-	frozen any    // a *tree, or nil
-	draft  *draft // not nil only between thaw and freeze
+// No field or method signature may mention rowTree, or every package that imports State would compile the generic B-tree. For the same reason, the
+// methods that Table calls must not be inlined.
+type untypedTable struct {
+	frozen any          // a *rowTree, or nil
+	draft  *mutableTree // non-nil only while the table is mutable, between thaw and freeze
 }
 
-type tree = btree.Map[string, any]
+type rowTree = btree.Map[string, any]
 
-// draft is a tree that is changed in place.
-type draft struct {
-	tree  any // a *tree; nil before the first change
-	loops int // running loops, which must not see a change
+// mutableTree is a private copy of a table's B-tree, which is changed in place.
+type mutableTree struct {
+	tree  any // a *rowTree; nil before the first change
+	loops int // number of iterations in progress, which must not see a change
 }
 
-// treeOf returns the tree to read, or nil. Gates look into empty tables all the time, and should not allocate one.
-func treeOf(r rows) *tree {
+// currentTree returns the B-tree to read, or nil. Preconditions often read empty tables, which should not allocate a tree.
+func currentTree(r untypedTable) *rowTree {
 	current := r.frozen
 	if r.isChanged() {
 		current = r.draft.tree
 	}
-	t, _ := current.(*tree)
+	t, _ := current.(*rowTree)
 	return t
 }
 
-func (r rows) isChanged() bool { return r.draft != nil && r.draft.tree != nil }
+func (r untypedTable) isChanged() bool { return r.draft != nil && r.draft.tree != nil }
 
-// writable returns the same rows in a tree that no reader has.
-func (r rows) writable() rows {
+// writable returns the same table with a B-tree that is safe to modify, because no reader shares it.
+func (r untypedTable) writable() untypedTable {
 	if r.isChanged() && r.draft.loops == 0 {
 		return r
 	}
-	own := copyTree(treeOf(r))
+	own := copyTree(currentTree(r))
 	if r.draft == nil {
-		return rows{frozen: own}
+		return untypedTable{frozen: own}
 	}
 	r.draft.tree = own
 	return r
 }
 
-func copyTree(t *tree) *tree {
+func copyTree(t *rowTree) *rowTree {
 	if t == nil {
 		return btree.NewMap[string, any](tableDegree)
 	}
@@ -57,40 +57,40 @@ func copyTree(t *tree) *tree {
 }
 
 //go:noinline
-func (r rows) get(key string) (value any) {
-	if t := treeOf(r); t != nil {
+func (r untypedTable) get(key string) (value any) {
+	if t := currentTree(r); t != nil {
 		value, _ = t.Get(key)
 	}
 	return value
 }
 
 //go:noinline
-func (r rows) set(key string, value any) rows {
+func (r untypedTable) set(key string, value any) untypedTable {
 	r = r.writable()
-	treeOf(r).Set(key, value)
+	currentTree(r).Set(key, value)
 	return r
 }
 
 //go:noinline
-func (r rows) delete(key string) rows {
+func (r untypedTable) delete(key string) untypedTable {
 	if r.get(key) != nil {
 		r = r.writable()
-		treeOf(r).Delete(key)
+		currentTree(r).Delete(key)
 	}
 	return r
 }
 
 //go:noinline
-func (r rows) len() int {
-	if t := treeOf(r); t != nil {
+func (r untypedTable) len() int {
+	if t := currentTree(r); t != nil {
 		return t.Len()
 	}
 	return 0
 }
 
 //go:noinline
-func (r rows) each(prefix string, yield func(string, any) bool) {
-	t := treeOf(r)
+func (r untypedTable) each(prefix string, yield func(string, any) bool) {
+	t := currentTree(r)
 	if t == nil {
 		return
 	}
@@ -102,8 +102,8 @@ func (r rows) each(prefix string, yield func(string, any) bool) {
 }
 
 //go:noinline
-func (r rows) last(prefix string) (last string, found any) {
-	t := treeOf(r)
+func (r untypedTable) last(prefix string) (last string, found any) {
+	t := currentTree(r)
 	if t == nil {
 		return "", nil
 	}

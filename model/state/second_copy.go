@@ -2,8 +2,8 @@ package state
 
 import "slices"
 
-// CanDoWithout reports whether a snapshot may be dropped although it is the newest: nobody asked for it, nothing is about to
-// load it, and its service runs on a sound node. Apply reads this.
+// CanDoWithout reports whether a snapshot may be deleted even if it is the newest: it was taken automatically, nothing is about to load it, and its
+// service runs on a healthy node. Apply calls it, so it is part of the log format.
 func (s *State) CanDoWithout(snap Snapshot) bool {
 	if !snap.SecondCopy && !snap.Optional {
 		return false

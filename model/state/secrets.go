@@ -169,7 +169,7 @@ func putSecret(s *State, c SetSecret, onTrial bool) Result {
 	}
 	next := Secret{System: c.System, Name: c.Name, OnTrial: onTrial}
 	if onTrial {
-		next.Earlier = have.settledNumber()
+		next.Earlier = have.fallbackVersionNumber()
 	}
 	used := map[uint64]bool{next.Earlier: true}
 	for r := range s.SystemRefs(c.System) {

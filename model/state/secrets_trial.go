@@ -2,18 +2,19 @@ package state
 
 import "slices"
 
-// The secrets of a deploy are set by the commit of its generation, and stay on trial until the system settles. A rollback
-// before that makes their earlier versions the present ones again. So the instances that had those keep their keys.
+// A deployment's secrets are set when its generation is committed, and stay provisional (on trial) until the deployment succeeds. A rollback before
+// then makes the earlier versions current again, so the instances that used those versions keep their keys.
 
-// settledNumber returns the version that stays if the deploy under way fails; 0 = none.
-func (s Secret) settledNumber() uint64 {
+// fallbackVersionNumber returns the secret's version that stays current if the running deployment fails, or 0 if there is none.
+func (s Secret) fallbackVersionNumber() uint64 {
 	if s.OnTrial {
 		return s.Earlier
 	}
 	return s.Newest().Number
 }
 
-// WithoutTrialSecrets returns the State on which to compose a rollback, and the names of the secrets that go back in it.
+// WithoutTrialSecrets returns a copy of s, for planning a rollback, in which the secrets changed by the unfinished deployment are reverted. It also
+// returns their names.
 func WithoutTrialSecrets(s *State, system string) (_ *State, withdrawn []string) {
 	next := *s
 	for key, secret := range s.Secrets.Prefix(SecretKey(system, "")) {
@@ -21,20 +22,20 @@ func WithoutTrialSecrets(s *State, system string) (_ *State, withdrawn []string)
 		if !secret.OnTrial || !kept {
 			continue
 		}
-		next.Secrets = next.Secrets.Set(key, secret.withPresent(earlier))
+		next.Secrets = next.Secrets.Set(key, secret.withCurrentVersion(earlier))
 		withdrawn = append(withdrawn, secret.Name)
 	}
 	return &next, withdrawn
 }
 
-// withPresent returns the secret with one of its versions as the present one, and not on trial.
-func (s Secret) withPresent(version SecretVersion) Secret {
+// withCurrentVersion returns the secret with the given version as its current, non-provisional version.
+func (s Secret) withCurrentVersion(version SecretVersion) Secret {
 	others := slices.DeleteFunc(slices.Clone(s.Versions), func(v SecretVersion) bool { return v.Number == version.Number })
 	return Secret{System: s.System, Name: s.Name, Versions: append(others, version)}
 }
 
-// WithRestoredSecrets returns the State in which these versions of a system's secrets are the present ones again. They are on
-// trial, so a rollback that fails undoes this too. ok is false if the value of one of them is no longer kept.
+// WithRestoredSecrets returns a copy of s in which the given versions of a system's secrets are current again. They are provisional (on trial), so a
+// failed rollback undoes this too. ok is false if the value of any version is no longer stored.
 func WithRestoredSecrets(s *State, system string, versions map[string]uint64) (_ *State, ok bool) {
 	next := *s
 	for _, name := range SortedKeys(versions) {
@@ -43,16 +44,16 @@ func WithRestoredSecrets(s *State, system string, versions map[string]uint64) (_
 		if version.Box == nil {
 			return s, false
 		}
-		restored := secret.withPresent(version)
+		restored := secret.withCurrentVersion(version)
 		restored.OnTrial = true
-		restored.Earlier = secret.settledNumber()
+		restored.Earlier = secret.fallbackVersionNumber()
 		next.Secrets = next.Secrets.Set(SecretKey(system, name), restored)
 	}
 	return &next, true
 }
 
-// presentSecretVersions returns the present version of each secret of a system, by name; nil if the system has no secrets.
-func presentSecretVersions(s *State, system string) (versions map[string]uint64) {
+// currentSecretVersions returns the current version number of each secret of a system, by name. It returns nil if there are no secrets.
+func currentSecretVersions(s *State, system string) (versions map[string]uint64) {
 	for _, secret := range s.Secrets.Prefix(SecretKey(system, "")) {
 		if versions == nil {
 			versions = map[string]uint64{}
@@ -62,7 +63,7 @@ func presentSecretVersions(s *State, system string) (versions map[string]uint64)
 	return versions
 }
 
-// commitSecrets makes all of a generation's changes to secrets, or none.
+// commitSecrets applies a generation's changes to secrets atomically.
 func commitSecrets(s *State, p Pending) Result {
 	if s.Version < TrialSecretsVersion {
 		return Result{}
@@ -89,8 +90,8 @@ func commitSecrets(s *State, p Pending) Result {
 	return Result{}
 }
 
-// settleSecrets ends the trials. A secret that only a failed deploy had is deleted now, when its instances are gone.
-func settleSecrets(s *State, in Intent) {
+// finalizeSecrets makes provisional secrets permanent. A secret that only a failed deployment used is deleted now that its instances are gone.
+func finalizeSecrets(s *State, in Intent) {
 	wentBack := in.Kind == KindAuto || in.Kind == KindRollback
 	for key, secret := range s.Secrets.Prefix(SecretKey(in.System, "")) {
 		if !secret.OnTrial {

@@ -4,23 +4,23 @@ import (
 	"cmp"
 )
 
-// Timing says where the cluster's timeouts come from.
+// Timing selects how the cluster's network timeouts are chosen.
 type Timing string
 
 // Values of Timing.
 const (
-	TimingAuto Timing = "auto" // from measured round trips
-	TimingLAN  Timing = "lan"  // short, whatever is measured
-	TimingWAN  Timing = "wan"  // at least those for nodes on different continents
+	TimingAuto Timing = "auto" // timeouts follow the measured round-trip times
+	TimingLAN  Timing = "lan"  // short timeouts, regardless of measurements
+	TimingWAN  Timing = "wan"  // timeouts at least long enough for nodes on different continents
 )
 
-// Valid reports whether t is one of the values above.
+// Valid reports whether t is a known Timing.
 func (t Timing) Valid() bool { return t == TimingAuto || t == TimingLAN || t == TimingWAN }
 
-// KeptGenerations returns Generations, or its default.
+// KeptGenerations returns how many generations of each system the history keeps.
 func (c Cluster) KeptGenerations() int { return cmp.Or(c.Generations, MaxIntents) }
 
-// Configure changes those settings of the cluster that it has.
+// Configure is the command that changes cluster settings. A zero field leaves its setting unchanged.
 type Configure struct {
 	Timing      Timing `cbor:"1,keyasint,omitempty"`
 	Generations int    `cbor:"2,keyasint,omitempty"`

@@ -2,13 +2,13 @@ package state
 
 import "fmt"
 
-// Since Version 8 a service may have several instances on one node. These siblings differ in their Index. They share
-// their Place, and so their addresses and their dependents, but each has its own successor.
+// Since Version 8, a service may have several instances on one node, called siblings, which differ in their Index. They share their Place, and
+// therefore their addresses and dependents, but an update replaces each of them separately.
 
-// MaxPerNode bounds the siblings on a node.
+// MaxPerNode is the maximum number of instances of one service on one node.
 const MaxPerNode = 256
 
-// Slot is what an instance hands on to its successor, and shares with no sibling.
+// Slot identifies an instance's position by service, node and index. An update puts the new instance into the slot of the instance that it replaces.
 type Slot struct {
 	Service, Node string
 	Index         int
@@ -17,7 +17,7 @@ type Slot struct {
 // Slot returns the instance's slot within its system.
 func (r InstanceSpec) Slot() Slot { return Slot{r.Service, r.Node, r.Index} }
 
-// ShownIndex returns Index, or nil if the service has no per_node.
+// ShownIndex returns the instance's Index for display, or nil if the service does not set per_node.
 func (r InstanceSpec) ShownIndex() *int {
 	if !r.PerNode {
 		return nil
@@ -25,7 +25,7 @@ func (r InstanceSpec) ShownIndex() *int {
 	return new(r.Index)
 }
 
-// Label names the instance among those of its node: "web", or with per_node "web[2]".
+// Label returns the instance's display name on its node: "web", or "web[2]" if the service sets per_node.
 func (r InstanceSpec) Label() string {
 	if !r.PerNode {
 		return r.Service
@@ -33,7 +33,7 @@ func (r InstanceSpec) Label() string {
 	return fmt.Sprintf("%s[%d]", r.Service, r.Index)
 }
 
-// areSiblings reports whether two instances on a node may run together for good. One may be from before per_node was set.
+// areSiblings reports whether two instances of a service may run on one node permanently. One of them may predate the per_node setting.
 func areSiblings(a, b *Instance) bool {
 	shares := func(r *Instance) bool {
 		return !r.Managed && !r.Exclusive && (r.Spec.Floating || len(r.Spec.Ports) == 0)
@@ -41,6 +41,6 @@ func areSiblings(a, b *Instance) bool {
 	return a.Index != b.Index && a.System == b.System && a.Service == b.Service && shares(a) && shares(b)
 }
 
-// standsForPlace reports whether a dependent goes by sibling a rather than b. It waits for all that are on their way, but
-// not for one that has failed while another is active.
-func standsForPlace(a, b Phase) bool { return b == Failed || b == Active && a != Failed }
+// isMoreRelevantSiblingPhase reports whether a dependent should look at a sibling instance in phase a rather than one in phase b. It waits for all
+// siblings that are starting, but not for a failed sibling while another is active.
+func isMoreRelevantSiblingPhase(a, b Phase) bool { return b == Failed || b == Active && a != Failed }

@@ -1,30 +1,30 @@
 package state
 
-// SnapshotKind says how a snapshot came about, and so what it may be used for. It is derived from the stored fields. A
-// snapshot of any kind can be restored by its number.
+// SnapshotKind says why a snapshot was taken, which decides what it may be used for. It is derived from the stored fields. A snapshot of any kind can
+// be restored by its number.
 type SnapshotKind string
 
-// Kinds of snapshot.
+// Values of SnapshotKind.
 const (
-	SnapshotRegular    SnapshotKind = "regular"    // a person or a schedule asked for it
-	SnapshotIncidental SnapshotKind = "incidental" // a restore, an upgrade or a move made it
-	SnapshotBystander  SnapshotKind = "bystander"  // the restore of another service made it, or a shutdown
-	SnapshotRoutine    SnapshotKind = "routine"    // it only brings a chain up to date
-	SnapshotImported   SnapshotKind = "imported"   // it came from elsewhere, and was never the service's data
-	SnapshotSalvaged   SnapshotKind = "salvaged"   // stale or damaged data, saved before they were deleted
-	SnapshotDerived    SnapshotKind = "derived"    // made from a server's snapshot for one restore: to a time, or of one database
+	SnapshotRegular    SnapshotKind = "regular"    // requested by a user or a schedule
+	SnapshotIncidental SnapshotKind = "incidental" // taken as part of a restore, an upgrade or a move
+	SnapshotBystander  SnapshotKind = "bystander"  // taken during the restore of another service, or at a shutdown
+	SnapshotRoutine    SnapshotKind = "routine"    // only adds the latest WAL to a base backup
+	SnapshotImported   SnapshotKind = "imported"   // imported from elsewhere; the service never ran on this data
+	SnapshotSalvaged   SnapshotKind = "salvaged"   // outdated or damaged data, saved before it was deleted
+	SnapshotDerived    SnapshotKind = "derived"    // derived from a server's snapshot to restore a point in time or a single database
 )
 
-// SnapshotExpiry is the rule by which snapshots of a kind are dropped.
+// SnapshotExpiry is the retention rule for one kind of snapshot.
 type SnapshotExpiry string
 
-// Rules of expiry.
+// Values of SnapshotExpiry.
 const (
-	ExpiresNever      SnapshotExpiry = "never"      // it may have writes that nothing else has, so only a person drops it
-	ExpiresByPolicy   SnapshotExpiry = "by policy"  // by keep, keep_daily ...
-	ExpiresApart      SnapshotExpiry = "apart"      // likewise, but counted apart, so that it pushes out no regular one
-	ExpiresSuperseded SnapshotExpiry = "superseded" // with the next snapshot of its chain, or else with the chain
-	ExpiresAfterUse   SnapshotExpiry = "after use"  // once no restore needs it
+	ExpiresNever      SnapshotExpiry = "never"      // may contain writes that exist nowhere else, so only a user deletes it
+	ExpiresByPolicy   SnapshotExpiry = "by policy"  // deleted according to keep, keep_daily and the other retention settings
+	ExpiresApart      SnapshotExpiry = "apart"      // like ExpiresByPolicy, but counted separately, so it displaces no regular snapshot
+	ExpiresSuperseded SnapshotExpiry = "superseded" // deleted when the next snapshot of its WAL chain is taken, or else with the chain
+	ExpiresAfterUse   SnapshotExpiry = "after use"  // deleted once no restore needs it
 )
 
 type snapshotTraits struct {
@@ -32,7 +32,7 @@ type snapshotTraits struct {
 	expiry                               SnapshotExpiry
 }
 
-// traits is the table of kinds. Apply reads newest and takeOver, so those are part of the log format.
+// traits returns what snapshots of this kind may be used for. Apply reads newest and takeOver, so those are part of the log format.
 func (k SnapshotKind) traits() snapshotTraits {
 	switch k {
 	case SnapshotRegular:
@@ -52,7 +52,7 @@ func (k SnapshotKind) traits() snapshotTraits {
 	}
 }
 
-// Kind returns the kind of a snapshot in the catalogue or in a backup.
+// Kind derives the snapshot's SnapshotKind from its stored fields.
 func (s Snapshot) Kind() SnapshotKind {
 	switch {
 	case s.Stray && s.Archive.Target.IsZero():
@@ -71,24 +71,23 @@ func (s Snapshot) Kind() SnapshotKind {
 	return SnapshotRegular
 }
 
-// CanBeNewest reports whether such a snapshot counts when the newest one is sought.
+// CanBeNewest reports whether snapshots of this kind are considered when looking for a service's newest snapshot.
 func (k SnapshotKind) CanBeNewest() bool { return k.traits().newest }
 
-// IsStray is the opposite of CanBeNewest, by the name that people see. No policy applies to strays.
+// IsStray reports whether snapshots of this kind are never restored automatically (the opposite of CanBeNewest). Retention policies ignore them.
 func (k SnapshotKind) IsStray() bool { return !k.CanBeNewest() }
 
-// RestoredByDefault reports whether a restore without a number may mean such a snapshot.
+// RestoredByDefault reports whether a restore without a snapshot number may choose a snapshot of this kind.
 func (k SnapshotKind) RestoredByDefault() bool { return k.traits().byDefault }
 
-// GoesOffsite reports whether backups may hold such a snapshot.
+// GoesOffsite reports whether backups may include snapshots of this kind.
 func (k SnapshotKind) GoesOffsite() bool { return k.traits().offsite }
 
-// ServesTakeOver reports whether such a snapshot has data on which the service ran. Only then may a take-over, a rollback
-// or a recovery choose it.
+// ServesTakeOver reports whether snapshots of this kind hold data that the service ran on. Only those are used in a failover, rollback or recovery.
 func (k SnapshotKind) ServesTakeOver() bool { return k.traits().takeOver }
 
-// Expiry returns the rule by which such a snapshot is dropped.
+// Expiry returns the retention rule for snapshots of this kind.
 func (k SnapshotKind) Expiry() SnapshotExpiry { return k.traits().expiry }
 
-// IsChain reports whether a snapshot is a base backup with WAL. That is its form, which several kinds may have.
+// IsChain reports whether a snapshot is a PostgreSQL base backup with WAL. Snapshots of several kinds can have this format.
 func (s Snapshot) IsChain() bool { return s.Archive.Chain != "" && s.Kind().CanBeNewest() }

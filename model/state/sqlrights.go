@@ -5,17 +5,17 @@ import (
 	"strings"
 )
 
-// ConfinesSQL reports whether all members can confine a package's SQL to its database.
+// ConfinesSQL reports whether all nodes are new enough to restrict a package's SQL scripts to the package's own database.
 func (s *State) ConfinesSQL() bool { return s.Version >= sqlRightsVersion }
 
-// KeepsServerSQL reports whether a component was deployed when a package's SQL still had the whole server.
+// KeepsServerSQL reports whether a database was deployed when SQL scripts still ran with rights to the whole server, and so keeps those rights.
 func (s *State) KeepsServerSQL(custodyKey string) bool {
 	_, listed := slices.BinarySearch(s.Cluster.ServerSQL, custodyKey)
 	return listed || !s.ConfinesSQL()
 }
 
-// existingDatabases returns the sorted custody keys of the components that may be databases. The state of an undeployed
-// service has no type, so every state counts.
+// existingDatabases returns the sorted State.Custody keys of everything that may be a database. The data of an undeployed service has no type, so all
+// data is included.
 func existingDatabases(s *State) (keys []string) {
 	for key := range s.Custody.All() {
 		keys = append(keys, key)
@@ -29,7 +29,7 @@ func existingDatabases(s *State) (keys []string) {
 	return slices.Compact(keys)
 }
 
-// forgetServerSQL makes a later component of the same name count as new.
+// forgetServerSQL removes a database's legacy server-wide SQL rights, so that a later database of the same name does not inherit them.
 func forgetServerSQL(s *State, custodyKey string) {
 	if i, listed := slices.BinarySearch(s.Cluster.ServerSQL, custodyKey); listed {
 		s.Cluster.ServerSQL = slices.Concat(s.Cluster.ServerSQL[:i], s.Cluster.ServerSQL[i+1:])

@@ -10,18 +10,18 @@ import "iter"
 //
 // Each package that sees State compiles each method for each type of value. So the methods are few, only cast, and are
 // not inlined.
-type Table[V any] struct{ rows rows }
+type Table[V any] struct{ rows untypedTable }
 
 // thawed returns a table that Set and Delete change in place until it is frozen. Only Apply uses it, to change many keys
 // at a time. A loop over the table still sees it as it was when the loop began.
-func thawed[V any](t Table[V]) Table[V] { return Table[V]{rows{t.rows.frozen, &draft{}}} }
+func thawed[V any](t Table[V]) Table[V] { return Table[V]{untypedTable{t.rows.frozen, &mutableTree{}}} }
 
 // frozen returns the table that a thawed one has become. If nothing was changed, it equals the one that was thawed.
 func frozen[V any](t Table[V]) Table[V] {
 	if t.Len() == 0 {
 		return Table[V]{}
 	}
-	return Table[V]{rows{frozen: treeOf(t.rows)}}
+	return Table[V]{untypedTable{frozen: currentTree(t.rows)}}
 }
 
 // Get finds the value of key.

@@ -6,19 +6,19 @@ import "slices"
 // name dependencies in StartIfUnready. The node of such a dependency reports Unready once the program has run for a while without
 // becoming ready. The dependency then gets connections, and those dependents start. Since SidecarVersion.
 
-// IsUnready reports whether the instance's node has reported Unready for the start that is under way.
+// IsUnready reports whether the instance's node has reported that the current start is running but not becoming ready.
 func (r *Instance) IsUnready() bool {
 	return r.Phase == Starting && r.Claim != 0 && r.UnreadyClaim == r.Claim
 }
 
-// MayBeUnready reports whether the instance's node may report Unready. An instance that has loaded a snapshot must not get
-// connections before it is active: if its start failed, the data would go back to the snapshot, and lose what clients have written.
+// MayBeUnready reports whether the instance's node may report Unready. An instance that has loaded a snapshot must not get connections before it is
+// active: a failed start would revert the data to the snapshot, and lose the clients' writes.
 func (s *State) MayBeUnready(r *Instance) bool {
 	hasLoadedSnapshot := r.Managed && r.Snapshot != ""
 	return s.Version >= SidecarVersion && r.Phase == Starting && !r.Obsolete && !r.Job && !r.IsJob() && !hasLoadedSnapshot
 }
 
-func (t *tx) noteUnready(r Instance) Verdict {
+func (t *tx) recordUnreadyReport(r Instance) Verdict {
 	if !t.s.MayBeUnready(&r) {
 		return Verdict{Code: ErrGate, Reason: "the instance gets no connections before it is ready"}
 	}
@@ -27,9 +27,9 @@ func (t *tx) noteUnready(r Instance) Verdict {
 	return Verdict{}
 }
 
-// startsWithout reports whether r may start although its dependency d is not active. In a first deployment that keeps running
-// after a failure, a dependency that has failed holds up nothing either.
-func startsWithout(s *State, r, d *Instance) bool {
+// mayStartBeforeDependency reports whether r may start although its dependency d is not active. In a first deployment that keeps running after a
+// failure, a failed dependency does not block r either.
+func mayStartBeforeDependency(s *State, r, d *Instance) bool {
 	if s.Version < SidecarVersion || !slices.Contains(r.StartIfUnready, d.Service) {
 		return false
 	}
@@ -37,7 +37,7 @@ func startsWithout(s *State, r, d *Instance) bool {
 	return d.IsUnready() || hasFailed && s.IsStuckAtFirstDeployment(r.System)
 }
 
-// IsStuckAtFirstDeployment reports whether a service has failed in a deployment that has nothing to go back to, and keeps running.
+// IsStuckAtFirstDeployment reports whether a deployment has failed but keeps running, because there is no earlier deployment to roll back to.
 func (s *State) IsStuckAtFirstDeployment(system string) bool {
 	sys := s.Systems.At(system)
 	in, _ := s.Intent(system, sys.Intent)
@@ -52,7 +52,7 @@ func (s *State) HasUnreadyDependency(r *Instance) bool {
 	})
 }
 
-// HoldsUpDependents reports whether an instance that has not started would stop waiting for r after a report of Unready.
+// HoldsUpDependents reports whether a dependent is waiting for r, and could start once r is reported as Unready.
 func (s *State) HoldsUpDependents(r *Instance) bool {
 	return slices.ContainsFunc(s.UsersOf(r.InstanceSpec), func(key string) bool {
 		d := s.Instances.Ref(key)

@@ -2,10 +2,10 @@ package state
 
 import "slices"
 
-// The data of an undeployed service stay on their node, for a later deployment or a rollback. If that node is to leave the cluster,
-// a last snapshot gets custody of them, as in a move. A later deployment restores that snapshot on any node.
+// The data of an undeployed service stays on its node, for a later deployment or a rollback. Before that node leaves the cluster, a final snapshot
+// becomes the authoritative copy (gets custody), as in a move. A later deployment restores that snapshot on any node.
 
-// isUnused reports whether no instance has a component's data, or would take them to another node.
+// isDataUnused reports whether no instance uses a component's data, or would move it to another node.
 func (s *State) isUnused(component string) bool {
 	system, service, container := SplitCustodyKey(component)
 	holder := s.Custody.At(component).Node
@@ -13,7 +13,7 @@ func (s *State) isUnused(component string) bool {
 	return !slices.ContainsFunc(s.ServiceInstances(system, service), uses) && !s.AwaitsConversion(component)
 }
 
-// UnusedOn returns the components whose data no drain takes away from a node. Data in a carrier follow it, so only the carrier is returned.
+// UnusedOn returns the undeployed components whose data a drain would leave behind on node. A server stands for the databases inside it.
 func (s *State) UnusedOn(node string) (components []string) {
 	isUsed := func(component string) bool { return !s.isUnused(component) }
 	for component, held := range s.Custody.Refs("") {
@@ -29,15 +29,15 @@ func (s *State) UnusedOn(node string) (components []string) {
 	return components
 }
 
-// CanStoreUnused reports whether a snapshot may get custody of a component's unused data. That is not so for a server with
-// databases or replicas, nor for data whose restore is unfinished, because one snapshot does not say how these go on.
+// CanStoreUnused reports whether a snapshot may replace the files of an undeployed component. It may not for a server with databases or replicas, or
+// during an unfinished restore, because a single snapshot cannot represent those cases.
 func (s *State) CanStoreUnused(component string) bool {
 	held := s.Custody.At(component)
 	standsAlone := held.Carrier == "" && !IsMirror(component) && len(s.Carried(component)) == 0 && !s.Replication.Has(component)
 	return s.Version >= ProjectFilesVersion && held.Node != "" && held.Pinned == "" && !held.leaves() && standsAlone && s.isUnused(component)
 }
 
-// IsOnlyStored reports whether a snapshot has custody of unused data, and no node in the cluster has their files.
+// IsOnlyStored reports whether an undeployed component's data exists only as a snapshot, with no files on any node of the cluster.
 func (s *State) IsOnlyStored(component string) bool {
 	held := s.Custody.At(component)
 	inCluster := func(id string) bool { return s.Nodes.Has(id) && !s.Nodes.At(id).Left }
@@ -45,7 +45,7 @@ func (s *State) IsOnlyStored(component string) bool {
 	return s.Version >= ProjectFilesVersion && held.Snapshot != "" && !hasFiles && len(s.Carried(component)) == 0 && s.isUnused(component)
 }
 
-// storeUnused passes a custody to the snapshot that its node has just taken. The node's files are an old copy from then on.
+// handUnusedDataToSnapshot makes the snapshot just taken of an undeployed service its authoritative copy. The node's files become an old copy.
 func (t *tx) storeUnused(component string, c GiveUpState) Result {
 	held := t.s.Custody.At(component)
 	if held.Node != c.Node || !t.s.CanStoreUnused(component) {

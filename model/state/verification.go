@@ -9,29 +9,29 @@ import (
 // SnapshotVerdict is the result of restoring a snapshot into a scratch instance.
 type SnapshotVerdict string
 
-// Verdicts.
+// Values of SnapshotVerdict.
 const (
-	VerdictRunning  SnapshotVerdict = "running"  // its first verification has begun, so retention must keep it
-	VerdictVerified SnapshotVerdict = "verified" // it loaded, and has the fingerprint of its source
-	VerdictBad      SnapshotVerdict = "bad"      // it did not
-	VerdictUntried  SnapshotVerdict = "untried"  // the node lacked something, so nothing is known about the snapshot
+	VerdictRunning  SnapshotVerdict = "running"  // the snapshot's first verification is in progress, so retention must keep it
+	VerdictVerified SnapshotVerdict = "verified" // the snapshot loaded, and its fingerprint matches the source data
+	VerdictBad      SnapshotVerdict = "bad"      // the snapshot did not load, or its fingerprint differs
+	VerdictUntried  SnapshotVerdict = "untried"  // the node could not run the verification, so nothing is known about the snapshot
 )
 
 // Verification is the last attempt to restore a snapshot into a scratch instance.
 type Verification struct {
-	Verdict SnapshotVerdict `cbor:"1,keyasint"` // "": there was none
+	Verdict SnapshotVerdict `cbor:"1,keyasint"` // empty if the snapshot was never verified
 	Node    string          `cbor:"2,keyasint"`
 	At      time.Time       `cbor:"3,keyasint"`
 	Took    time.Duration   `cbor:"4,keyasint,omitempty"`
-	Reason  string          `cbor:"5,keyasint,omitempty"` // why it is bad or untried
+	Reason  string          `cbor:"5,keyasint,omitempty"` // explains VerdictBad or VerdictUntried
 }
 
 // Bad reports whether the snapshot failed its verification.
 func (s Snapshot) Bad() bool { return s.Verification.Verdict == VerdictBad }
 
-// RecordVerification stores a result with every snapshot of the component that has the same content.
+// RecordVerification is the command that stores the result of a test restore on every snapshot of the component with the same content.
 type RecordVerification struct {
-	Key          string       `cbor:"1,keyasint"` // in State.Snapshots
+	Key          string       `cbor:"1,keyasint"` // key in State.Snapshots
 	ID           string       `cbor:"2,keyasint"`
 	Verification Verification `cbor:"3,keyasint"`
 }
@@ -49,12 +49,12 @@ func (t *tx) recordVerification(c RecordVerification) Result {
 		return refuse(ErrInvalid, "a verification needs a verdict, a time, and a reason of at most %d bytes", MaxVerificationReason)
 	case !ok || tried.ID != c.ID:
 		return refuse(ErrStale, "the snapshot has been dropped")
-	case !slices.ContainsFunc(t.s.ServiceInstances(tried.System, tried.Service), func(r Instance) bool { return r.Node == v.Node }): // a verdict steers take-overs
+	case !slices.ContainsFunc(t.s.ServiceInstances(tried.System, tried.Service), func(r Instance) bool { return r.Node == v.Node }): // only the service's own nodes may report, because the verdict decides which snapshot a failover uses
 		return refuse(ErrStale, "%s is not on %s", tried.Service, t.s.NodeName(v.Node))
 	}
 	for _, snap := range t.s.ComponentSnapshots(component) {
 		if snap.sameContent(tried) {
-			t.s.Snapshots = t.s.Snapshots.Set(snap.Key(), snap.after(v))
+			t.s.Snapshots = t.s.Snapshots.Set(snap.Key(), snap.withVerification(v))
 		}
 	}
 	return Result{}
@@ -62,8 +62,8 @@ func (t *tx) recordVerification(c RecordVerification) Result {
 
 func (s Snapshot) sameContent(o Snapshot) bool { return s.ID == o.ID && s.Facts == o.Facts }
 
-// after returns the snapshot with the result of an attempt. One that could not be made clears neither a success nor a failure.
-func (s Snapshot) after(v Verification) Snapshot {
+// withVerification returns the snapshot updated with a test restore's result. An attempt that could not run clears no earlier success or failure.
+func (s Snapshot) withVerification(v Verification) Snapshot {
 	switch {
 	case v.Verdict == VerdictVerified:
 		s.Proven = v.At
@@ -76,7 +76,7 @@ func (s Snapshot) after(v Verification) Snapshot {
 	return s
 }
 
-// withKnownVerdict returns a new snapshot with what the catalogue knows of its content, whatever its proposer claims.
+// withKnownVerdict gives a new snapshot the verification result of an earlier snapshot with the same content, ignoring what the proposer sent.
 func withKnownVerdict(s *State, snap Snapshot) Snapshot {
 	same, _ := s.lastSnapshot(snap.CustodyKey(), snap.sameContent)
 	snap.Verification, snap.Proven = same.Verification, same.Proven
@@ -86,7 +86,7 @@ func withKnownVerdict(s *State, snap Snapshot) Snapshot {
 	return snap
 }
 
-// BriefReason fits a reason into a Verification. It keeps both ends: the one says what was done, the other why it failed.
+// BriefReason shortens text to fit Verification.Reason. It cuts out the middle, because the start names the action and the end gives the cause.
 func BriefReason(text string) string {
 	const gap, half = " ... ", MaxVerificationReason/2 - 3
 	text = strings.ReplaceAll(text, "\n", "; ")

@@ -6,28 +6,29 @@ import (
 	"strings"
 )
 
-// VisitVersion is the first version with HealthSpec.Host and .Headers, and in which new versions are compared: see Update.NoCompare.
+// VisitVersion is the first State version with HealthSpec.Host and HealthSpec.Headers, and in which an update compares a service's new version with
+// the old: see Update.NoCompare.
 const VisitVersion = 11
 
-// Visit is a request as an ingress would pass it to a port of a service.
+// Visit describes a typical request that an ingress would forward to a port of a service. Health probes use it to imitate a real client.
 type Visit struct {
-	Port  string // its name
+	Port  string // port name
 	Host  string
-	Path  string // as the service gets it
-	HTTPS bool   // the visitor has used it
+	Path  string // the path as the service receives it, after any prefix is stripped
+	HTTPS bool   // the client connected to the ingress over HTTPS
 	H2C   bool
-	TLS   bool `json:",omitempty"` // the service speaks it
+	TLS   bool `json:",omitempty"` // the ingress connects to the service over TLS
 }
 
-// Visits returns one Visit for each port of a service to which an ingress leads, or will.
+// Visits returns a sample request for each port of a service that a current or upcoming ingress routes to.
 func (sys System) Visits(service string) (visits []Visit) {
-	for _, in := range slices.Concat(sys.published().Wanted, sys.published().Former) {
+	for _, in := range slices.Concat(sys.ingressRecord().Wanted, sys.ingressRecord().Former) {
 		for _, path := range slices.Backward(in.Paths) { // the shortest prefix first
 			for _, b := range path.Backends {
 				if b.Service != service || path.Files != nil || slices.ContainsFunc(visits, func(v Visit) bool { return v.Port == b.Port }) {
 					continue
 				}
-				v := Visit{Port: b.Port, Host: cmp.Or(path.RequestHeaders["Host"], in.visitedHost()), Path: path.Prefix, HTTPS: in.TLS.Mode != TLSOff, H2C: path.Protocol == UpstreamH2C, TLS: path.Protocol == UpstreamHTTPS}
+				v := Visit{Port: b.Port, Host: cmp.Or(path.RequestHeaders["Host"], in.sampleHostName()), Path: path.Prefix, HTTPS: in.TLS.Mode != TLSOff, H2C: path.Protocol == UpstreamH2C, TLS: path.Protocol == UpstreamHTTPS}
 				if path.StripPrefix {
 					v.Path = "/"
 				}
@@ -38,7 +39,7 @@ func (sys System) Visits(service string) (visits []Visit) {
 	return visits
 }
 
-// VisitOf returns the Visit for one port, if an ingress leads there.
+// VisitOf returns the sample request for one port of a service, if an ingress routes to that port.
 func (sys System) VisitOf(service, port string) (Visit, bool) {
 	for _, v := range sys.Visits(service) {
 		if v.Port == port {
@@ -48,8 +49,8 @@ func (sys System) VisitOf(service, port string) (Visit, bool) {
 	return Visit{}, false
 }
 
-// visitedHost returns a name under which the ingress answers.
-func (in Ingress) visitedHost() string {
+// sampleHostName returns a concrete host name that the ingress serves, replacing a wildcard with "www" if necessary.
+func (in Ingress) sampleHostName() string {
 	for _, host := range in.Hosts {
 		if !strings.HasPrefix(host, "*") {
 			return host

@@ -8,31 +8,31 @@ import (
 	"unicode"
 )
 
-// PostgreSQLCollations, if it is AnyCollation, lets the data of a PostgreSQLServer go to nodes that sort texts in another way.
+// PostgreSQLCollations is the setting that, when set to AnyCollation, lets a PostgreSQL server move to nodes with a different collation library.
 var PostgreSQLCollations = Setting{"postgresqlCollations", ""}
 
 // AnyCollation is the only value of PostgreSQLCollations.
 const AnyCollation = "any"
 
-// CollationUse says what in a server depends on the version of a library that sorts texts. Each field is a result of ListNames.
+// CollationUse lists the objects in a PostgreSQL server that depend on the version of a collation library. Each field is formatted by ListNames.
 type CollationUse struct {
 	LibC, ICU string
-	Stale     string // what was made with another version than the present one
+	Stale     string // objects created with a library version other than the installed one
 }
 
 const (
-	shownNames = 8
-	maxName    = 100 // characters
+	maxListedNames      = 8
+	maxListedNameLength = 100 // characters
 
-	useMark = "@" // Installations ignores such an entry
-	maxUses = 16 << 10
+	collationEntryPrefix  = "@" // prefix of a collation entry in AttrPostgreSQL; Installations skips such entries
+	maxCollationUsesBytes = 16 << 10
 )
 
-// ListNames returns the first few of some names, for people; "" if there is none.
+// ListNames joins the first few names for a message, and says how many more there are. It returns "" for an empty list.
 func ListNames(names []string) string {
 	var shown []string
-	for _, name := range names[:min(len(names), shownNames)] {
-		shown = append(shown, fmt.Sprintf("%.*s", maxName, name))
+	for _, name := range names[:min(len(names), maxListedNames)] {
+		shown = append(shown, fmt.Sprintf("%.*s", maxListedNameLength, name))
 	}
 	if more := len(names) - len(shown); more > 0 {
 		shown = append(shown, fmt.Sprint(more, " more"))
@@ -40,8 +40,7 @@ func ListNames(names []string) string {
 	return strings.Join(shown, "; ")
 }
 
-// FormatCollationUses returns what follows FormatInstallations in AttrPostgreSQL. uses are by custody key. Those that
-// do not fit stay unknown.
+// FormatCollationUses encodes uses, keyed by component, as the last part of AttrPostgreSQL. Entries beyond the size limit are dropped.
 func FormatCollationUses(uses map[string]CollationUse) (text string) {
 	clean := func(r rune) rune {
 		if !unicode.IsPrint(r) || strings.ContainsRune(",:{}", r) {
@@ -51,19 +50,19 @@ func FormatCollationUses(uses map[string]CollationUse) (text string) {
 	}
 	for _, component := range slices.Sorted(maps.Keys(uses)) {
 		use := uses[component]
-		entry := "," + useMark + strings.Join([]string{component, strings.Map(clean, use.LibC), strings.Map(clean, use.ICU), strings.Map(clean, use.Stale)}, ":")
-		if len(text)+len(entry) <= maxUses {
+		entry := "," + collationEntryPrefix + strings.Join([]string{component, strings.Map(clean, use.LibC), strings.Map(clean, use.ICU), strings.Map(clean, use.Stale)}, ":")
+		if len(text)+len(entry) <= maxCollationUsesBytes {
 			text += entry
 		}
 	}
 	return text
 }
 
-// CollationUses returns what the attributes of a node say of the servers whose primary it has, or had last.
+// CollationUses decodes from a node's attributes the collation use of each server whose primary runs, or last ran, on that node.
 func CollationUses(attributes map[string]string) map[string]CollationUse {
 	uses := map[string]CollationUse{}
 	for entry := range strings.SplitSeq(attributes[AttrPostgreSQL], ",") {
-		if rest, ok := strings.CutPrefix(entry, useMark); ok && strings.Count(rest, ":") >= 3 {
+		if rest, ok := strings.CutPrefix(entry, collationEntryPrefix); ok && strings.Count(rest, ":") >= 3 {
 			fields := strings.Split(rest, ":")
 			uses[fields[0]] = CollationUse{fields[1], fields[2], fields[3]}
 		}

@@ -1,6 +1,6 @@
 package types
 
-// Names of the outputs that are the parts of LoginURL.
+// Names of the service outputs that hold the individual parts of the connection URL (LoginURL).
 const (
 	LoginUser     = "user"
 	LoginPassword = "password"
@@ -8,5 +8,5 @@ const (
 	LoginDatabase = "database"
 )
 
-// Port returns the TCP port of the server, for a type that HasLogin.
+// Port returns the TCP port of the database server, for a service type for which HasLogin is true.
 func (t Type) Port(settings map[string]string) string { return t.login.port.In(settings) }

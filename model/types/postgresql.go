@@ -9,7 +9,7 @@ import (
 // PostgreSQLVersion is the major version of a PostgreSQLServer. The planner sets it, for the server and for its databases.
 var PostgreSQLVersion = Setting{"postgresqlVersion", ""}
 
-// PostgreSQLTLS, if it is RequireTLS, has a PostgreSQLServer refuse connections without TLS.
+// PostgreSQLTLS is the setting that, when set to RequireTLS, makes a PostgreSQL server refuse connections without TLS.
 var PostgreSQLTLS = Setting{"postgresqlTLS", ""}
 
 // RequireTLS is the only value of PostgreSQLTLS.
@@ -18,23 +18,23 @@ const RequireTLS = "require"
 // OldestPostgreSQL is the first major version that a PostgreSQLServer may have.
 const OldestPostgreSQL = 13
 
-// ReadURL is the name of the output that is LoginURL for the replicas of a database's server.
+// ReadURL names the output with the connection URL for the read-only replicas of a database's server.
 const ReadURL = "read_url"
 
-// ReadPort returns the port that leads to the replicas, at the virtual address whose given port leads to the primary.
+// ReadPort returns the port of the read-only replicas at a service's virtual address, given the port of the primary.
 func ReadPort(primary int) int { return primary ^ 1 } // 5433 for 5432, and never beyond 65535
 
-// AttrPostgreSQL is the attribute in which a node announces its Installations and CollationUses. Models do not see it.
+// AttrPostgreSQL is the node attribute that lists the node's Installations and CollationUses. It is hidden from models.
 const AttrPostgreSQL = "isonomia_postgresql"
 
 // Installation describes the programs of one major version of PostgreSQL on a node.
 type Installation struct {
 	Major int
-	// Collation names the library that sorts texts, with its version; "" if unknown. Indexes depend on it.
+	// Collation is the name and version of the library that defines the sort order of text, or "" if unknown. Indexes depend on it.
 	Collation string
-	// Extensions are those that PostgreSQL does not ship itself.
+	// Extensions lists the installed extensions that PostgreSQL does not ship itself.
 	Extensions []string
-	// ICU is Collation for the texts that ICU sorts.
+	// ICU is the version of the ICU library, which sorts text in ICU collations.
 	ICU string
 }
 
@@ -51,7 +51,7 @@ func FormatInstallations(all []Installation) string {
 	return strings.Join(entries, ",")
 }
 
-// Installations returns what the attributes of a node announce, the oldest version first.
+// Installations decodes the PostgreSQL versions installed on a node from its attributes, oldest version first.
 func Installations(attributes map[string]string) (all []Installation) {
 	for entry := range strings.SplitSeq(attributes[AttrPostgreSQL], ",") {
 		fields := strings.Split(entry+":::", ":")
@@ -65,6 +65,6 @@ func Installations(attributes map[string]string) (all []Installation) {
 
 // MajorVersion returns the first number of a server's version, as 15 for "postgresql 15.8"; 0 if there is none.
 func MajorVersion(server string) int {
-	r, _ := parseRelease(server)
+	r, _ := parseServerVersion(server)
 	return r.major
 }

@@ -7,21 +7,21 @@ import (
 	"github.com/isonomia-mesh/isonomia/model/state"
 )
 
-// NeedRestart returns those settings of a PostgreSQLServer that it cannot change while it runs. Secrets are placeholders in them.
-// One with a secret is among the result, because PostgreSQL logs each value that it reloads.
+// NeedRestart returns the PostgreSQL settings that take effect only with a restart. Any setting that contains a secret placeholder is included,
+// because PostgreSQL logs each value that it reloads.
 func NeedRestart(settings map[string]string) map[string]string {
 	fixed := map[string]string{}
 	for name, value := range settings {
-		if !slices.Contains(reloadable, strings.ToLower(name)) || len(state.SecretsIn(value)) > 0 {
+		if !slices.Contains(reloadableParameters, strings.ToLower(name)) || len(state.SecretsIn(value)) > 0 {
 			fixed[name] = value
 		}
 	}
 	return fixed
 }
 
-// reloadable has the names in pg_settings of versions 15 and 17 whose context is neither postmaster nor internal. Those of TLS are
-// left out: a reload with a bad certificate or cipher succeeds, and only the next start fails.
-var reloadable = strings.Fields(`
+// reloadableParameters lists the PostgreSQL 15 and 17 parameters that can change without a restart (their context in pg_settings is neither
+// postmaster nor internal). TLS parameters are left out: a reload with a bad certificate or cipher succeeds, and only the next start fails.
+var reloadableParameters = strings.Fields(`
 allow_alter_system allow_in_place_tablespaces allow_system_table_mods application_name archive_cleanup_command archive_command
 archive_library archive_timeout array_nulls authentication_timeout autovacuum autovacuum_analyze_scale_factor autovacuum_analyze_threshold
 autovacuum_naptime autovacuum_vacuum_cost_delay autovacuum_vacuum_cost_limit autovacuum_vacuum_insert_scale_factor

@@ -7,7 +7,7 @@ import (
 	"strings"
 )
 
-// Products of database servers. A server is named by its product and version, as "postgresql 15.8".
+// Product names of database servers. A server is described by product and version, such as "postgresql 15.8".
 const (
 	ProductPostgreSQL = "postgresql"
 	ProductMariaDB    = "mariadb"
@@ -16,62 +16,61 @@ const (
 	ProductValkey     = "valkey"
 )
 
-// CheckLoad returns an error if data that the server from wrote cannot be loaded on the server to. If either is empty
-// or unknown, it returns nil.
+// CheckLoad returns an error if server version "to" cannot load data written by server version "from". It returns nil if either is empty or unknown.
 func CheckLoad(from, to string) error {
-	writer, writerKnown := parseRelease(from)
-	reader, readerKnown := parseRelease(to)
-	if !writerKnown || !readerKnown || reader.reads(writer) {
+	writer, writerKnown := parseServerVersion(from)
+	reader, readerKnown := parseServerVersion(to)
+	if !writerKnown || !readerKnown || reader.canLoadDataOf(writer) {
 		return nil
 	}
 	return fmt.Errorf("data written by %s cannot be loaded on %s", from, to)
 }
 
-// release is a server's product with the first two numbers of its version.
-type release struct {
+// serverVersion is a database product with its major and minor version.
+type serverVersion struct {
 	product      string
 	major, minor int
 }
 
-func parseRelease(server string) (r release, known bool) {
+func parseServerVersion(server string) (r serverVersion, known bool) {
 	product, version, _ := strings.Cut(server, " ")
 	numbers := strings.Split(FindVersion(version)+".0", ".")
 	major, err := strconv.Atoi(numbers[0])
 	minor, _ := strconv.Atoi(numbers[1])
 	products := []string{ProductPostgreSQL, ProductMariaDB, ProductMySQL, ProductRedis, ProductValkey}
-	return release{product, major, minor}, err == nil && slices.Contains(products, product)
+	return serverVersion{product, major, minor}, err == nil && slices.Contains(products, product)
 }
 
-func (r release) reads(writer release) bool {
+func (r serverVersion) canLoadDataOf(writer serverVersion) bool {
 	if format := writer.rdbFormat(); format > 0 {
-		return format <= r.rdbFormat() && (r.product == writer.product || format <= lastSharedRDB)
+		return format <= r.rdbFormat() && (r.product == writer.product || format <= lastSharedRDBFormat)
 	}
-	if r.product == ProductMySQL && r.major == writer.major && r.minor < writer.minor { // each series has syntax of its own
+	if r.product == ProductMySQL && r.major == writer.major && r.minor < writer.minor { // an older MySQL series cannot parse the dumps of a newer one
 		return false
 	}
 	return r.product == writer.product && r.major >= writer.major
 }
 
-// lastSharedRDB is the last format of datasets that both Redis and Valkey read.
-const lastSharedRDB = 11
+// lastSharedRDBFormat is the newest RDB file format that both Redis and Valkey can read.
+const lastSharedRDBFormat = 11
 
-// rdbFormats has the releases that began to write a new format, oldest first.
+// rdbFormats lists the Redis and Valkey releases that introduced a new RDB file format, oldest first.
 var rdbFormats = []struct {
-	since  release
+	since  serverVersion
 	format int
 }{
-	{release{ProductRedis, 5, 0}, 9},
-	{release{ProductRedis, 7, 0}, 10},
-	{release{ProductRedis, 7, 2}, 11},
-	{release{ProductRedis, 7, 4}, 12},
-	{release{ProductRedis, 8, 6}, 13},
-	{release{ProductRedis, 8, 8}, 14},
-	{release{ProductValkey, 7, 2}, 11},
-	{release{ProductValkey, 9, 0}, 80},
+	{serverVersion{ProductRedis, 5, 0}, 9},
+	{serverVersion{ProductRedis, 7, 0}, 10},
+	{serverVersion{ProductRedis, 7, 2}, 11},
+	{serverVersion{ProductRedis, 7, 4}, 12},
+	{serverVersion{ProductRedis, 8, 6}, 13},
+	{serverVersion{ProductRedis, 8, 8}, 14},
+	{serverVersion{ProductValkey, 7, 2}, 11},
+	{serverVersion{ProductValkey, 9, 0}, 80},
 }
 
-// rdbFormat returns the format of the release's datasets; 0 for an SQL server.
-func (r release) rdbFormat() int {
+// rdbFormat returns the RDB file format that this version writes, or 0 for an SQL server.
+func (r serverVersion) rdbFormat() int {
 	for _, f := range slices.Backward(rdbFormats) {
 		if r.product == f.since.product && (r.major > f.since.major || r.major == f.since.major && r.minor >= f.since.minor) {
 			return f.format
@@ -80,7 +79,7 @@ func (r release) rdbFormat() int {
 	return 0
 }
 
-// ServerSettings returns the settings that choose the server of a type's services; nil if the type has no server.
+// ServerSettings returns the settings that select which database server a service of the given type uses, or nil if the type needs no server.
 func ServerSettings(typ string) []Setting {
 	switch typ {
 	case PostgreSQL:
@@ -93,7 +92,7 @@ func ServerSettings(typ string) []Setting {
 	return nil
 }
 
-// ServerPlace returns a text that tells the servers of a type on one node apart; "" for the default one.
+// ServerPlace returns a key that distinguishes the database servers of one type on a node. It is "" for the default server.
 func ServerPlace(typ string, settings map[string]string) string {
 	var place, usual []string
 	for _, s := range ServerSettings(typ) {

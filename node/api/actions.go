@@ -6,41 +6,41 @@ import (
 	"time"
 )
 
-// ActionPlan says what a drain, a snapshot or a restore would do. Plans have routes of their own, because an earlier
-// release would ignore a new field in the request, and act.
+// ActionPlan is the dry-run result of a drain, a snapshot or a restore. Dry runs have their own routes, because an earlier release would ignore a
+// dry-run field in the request, and perform the action.
 type ActionPlan struct {
 	Summary  string   `json:"summary"`
-	Steps    []string `json:"steps"` // for people, in order
+	Steps    []string `json:"steps"` // human-readable steps, in order
 	Warnings []string `json:"warnings"`
-	Plans    []Plan   `json:"plans"` // of the systems that would get a new generation
-	// Generation is the snapshot that a restore would load. Send it with the restore: a newer one may be taken meanwhile.
+	Plans    []Plan   `json:"plans"` // one plan for each system that would get a new generation
+	// Generation is the number of the snapshot that a restore would load. Send it with the restore, in case a newer snapshot is taken meanwhile.
 	Generation uint64 `json:"generation,omitempty"`
-	// Promotion is set if a take-over would use a replica, and no snapshot.
+	// Promotion is set if a failover would promote a replica instead of loading a snapshot.
 	Promotion *Promotion `json:"promotion,omitempty"`
-	// At is the time of the data of Generation.
+	// At is the time at which the snapshot to be loaded was taken.
 	At time.Time `json:"at,omitzero"`
-	// Lost says that a restore has no present data to keep.
+	// Lost is set if the service's current data is lost, so a restore has nothing to save first.
 	Lost bool `json:"lost,omitempty"`
-	// With are those of a request's further stores that go together with its service.
+	// With lists the other volumes and databases of the request that are handled together with its service.
 	With Stores `json:"with,omitempty"`
 }
 
-// PlanDrain returns what Drain would do, or its refusal.
+// PlanDrain returns what Drain would do, or the error with which it would be refused.
 func (c *Client) PlanDrain(ctx context.Context, req DrainRequest) (ActionPlan, error) {
 	return call[ActionPlan](ctx, c, changeTimeout, http.MethodPost, "/v1/drain/plan", req)
 }
 
-// PlanSnapshot returns what TakeSnapshot would do, or its refusal.
+// PlanSnapshot returns what TakeSnapshot would do, or the error with which it would be refused.
 func (c *Client) PlanSnapshot(ctx context.Context, req SnapshotRequest) (ActionPlan, error) {
 	return call[ActionPlan](ctx, c, changeTimeout, http.MethodPost, "/v1/snapshots/plan", req)
 }
 
-// PlanCopySnapshot returns the warnings for restoring what CopySnapshot would copy. It does not look for the snapshot.
+// PlanCopySnapshot returns the warnings that restoring the copied snapshot would give. It does not check that the snapshot exists.
 func (c *Client) PlanCopySnapshot(ctx context.Context, req CopySnapshotRequest) (ActionPlan, error) {
 	return call[ActionPlan](ctx, c, changeTimeout, http.MethodPost, "/v1/snapshots/copy/plan", req)
 }
 
-// PlanRestore returns what Restore would do, or its refusal.
+// PlanRestore returns what Restore would do, or the error with which it would be refused.
 func (c *Client) PlanRestore(ctx context.Context, req RestoreRequest) (ActionPlan, error) {
 	return call[ActionPlan](ctx, c, changeTimeout, http.MethodPost, "/v1/restore/plan", req)
 }

@@ -17,41 +17,41 @@ type Alerts struct {
 
 // Values of Alert.Status.
 const (
-	AlertPending  = "pending" // it has not lasted long enough, or there is no receiver
+	AlertPending  = "pending" // the problem has not lasted long enough to fire, or there is no receiver
 	AlertFiring   = "firing"
-	AlertClearing = "clearing" // the problem is gone, but not for long enough; never in a Notification
+	AlertClearing = "clearing" // the problem is gone, but not yet for long enough to resolve; never sent in a Notification
 	AlertResolved = "resolved"
 )
 
-// Alert is a problem that receivers are told of.
+// Alert is a lasting problem of which receivers, such as a chat or mailbox, are notified.
 type Alert struct {
 	ID     string `json:"id"` // the same whenever this problem occurs in this cluster
 	Status string `json:"status"`
 	Problem
-	Subject  string    `json:"subject,omitempty"` // a remote or a receiver
+	Subject  string    `json:"subject,omitempty"` // name of the affected backup remote or alert receiver
 	Resolved time.Time `json:"resolved,omitzero"`
 	Flapping bool      `json:"flapping,omitempty"`
 
-	// These are not in a Notification.
-	Silence string   `json:"silence,omitempty"` // id
-	Told    []string `json:"told,omitempty"`    // receivers that know its status
-	Owed    []string `json:"owed,omitempty"`    // receivers that do not yet
+	// The remaining fields are omitted in a Notification.
+	Silence string   `json:"silence,omitempty"` // id of the silence that suppresses the alert
+	Told    []string `json:"told,omitempty"`    // receivers that have been notified of the current status
+	Owed    []string `json:"owed,omitempty"`    // receivers that have yet to be notified
 }
 
-// Notification is the body of a webhook, and the input of a command.
+// Notification is the alert message that is sent as a webhook's body, or as a command's standard input.
 type Notification struct {
-	Version  int     `json:"version"` // 1
-	ID       string  `json:"id"`      // the same in a retry
-	Cluster  string  `json:"cluster"` // id
+	Version  int     `json:"version"` // format version; currently 1
+	ID       string  `json:"id"`      // unchanged when a delivery is retried
+	Cluster  string  `json:"cluster"` // cluster id
 	Receiver string  `json:"receiver"`
 	Title    string  `json:"title"`
-	Status   string  `json:"status"` // firing if any alert is, else resolved
+	Status   string  `json:"status"` // "firing" if any of the alerts is firing, else "resolved"
 	Reminder bool    `json:"reminder,omitempty"`
 	Test     bool    `json:"test,omitempty"`
 	Alerts   []Alert `json:"alerts"`
 }
 
-// Receiver is where alerts go. Its Endpoint is never shown.
+// Receiver is a destination for alerts, such as a chat, mailbox or webhook. Its secret Endpoint is never returned.
 type Receiver struct {
 	Name         string    `json:"name"`
 	Kind         string    `json:"kind"`
@@ -60,21 +60,21 @@ type Receiver struct {
 	Muted        bool      `json:"muted,omitempty"`
 	Failure      string    `json:"failure,omitempty"`
 	FailingSince time.Time `json:"failing_since,omitzero"`
-	Stopped      bool      `json:"stopped,omitempty"` // a heartbeat that is not called, because of problems
+	Stopped      bool      `json:"stopped,omitempty"` // set for a heartbeat URL that is not being called because there are problems
 	By           string    `json:"by"`
 	At           time.Time `json:"at"`
 }
 
-// Endpoint is the secret part of a receiver.
+// Endpoint has the address and credentials of an alert receiver, which are kept secret.
 type Endpoint struct {
-	URLs    []string `json:"urls,omitempty"`   // several for Alertmanager only
+	URLs    []string `json:"urls,omitempty"`   // only an Alertmanager receiver may have more than one
 	Secret  string   `json:"secret,omitempty"` // a webhook's signing key, a mail password, or a bearer token
-	CA      string   `json:"ca,omitempty"`     // PEM; replaces the machine's authorities
+	CA      string   `json:"ca,omitempty"`     // PEM root certificates, used instead of the machine's
 	Label   string   `json:"label,omitempty"`  // names the cluster in messages
 	From    string   `json:"from,omitempty"`
 	To      []string `json:"to,omitempty"`
 	Command []string `json:"command,omitempty"`
-	User    string   `json:"user,omitempty"` // who runs the command
+	User    string   `json:"user,omitempty"` // the user account that runs the command
 }
 
 // ReceiverRequest is the body of POST /v1/alerts/receivers.
@@ -91,7 +91,7 @@ type ReceiverRequest struct {
 // ReceiverAdded is the answer to a ReceiverRequest.
 type ReceiverAdded struct {
 	Name       string `json:"name"`
-	SigningKey string `json:"signing_key,omitempty"` // made for a webhook that was given none
+	SigningKey string `json:"signing_key,omitempty"` // generated for a webhook if the request had no signing key
 	Index      uint64 `json:"index"`
 }
 
@@ -103,14 +103,14 @@ type AlertTestRequest struct {
 // AlertTest is the result of a test message to one receiver.
 type AlertTest struct {
 	Receiver string `json:"receiver"`
-	Node     string `json:"node"` // that sent it
+	Node     string `json:"node"` // the node that sent the test message
 	Error    string `json:"error,omitempty"`
 	Skipped  string `json:"skipped,omitempty"` // why nothing was sent
 }
 
-// AlertMatch selects the alerts that have all of its fields that are not empty.
+// AlertMatch selects the alerts that match all of its non-empty fields.
 type AlertMatch struct {
-	Alert   string `json:"alert,omitempty"` // id
+	Alert   string `json:"alert,omitempty"` // alert id
 	Code    string `json:"code,omitempty"`
 	System  string `json:"system,omitempty"`
 	Service string `json:"service,omitempty"`
@@ -124,7 +124,7 @@ type SilenceRequest struct {
 	Why string        `json:"why,omitempty"`
 }
 
-// Silence holds alerts back.
+// Silence suppresses notifications for the matching alerts until a given time.
 type Silence struct {
 	ID string `json:"id"`
 	AlertMatch
@@ -133,7 +133,7 @@ type Silence struct {
 	By    string    `json:"by"`
 }
 
-// AlertTiming has the times of alerts, in nanoseconds. docs/guides/MONITORING.md explains them.
+// AlertTiming has the intervals and delays of alerting, in nanoseconds. docs/guides/MONITORING.md explains them.
 type AlertTiming struct {
 	Check     time.Duration `json:"check"`
 	Delay     time.Duration `json:"delay"`
@@ -144,17 +144,17 @@ type AlertTiming struct {
 	Heartbeat time.Duration `json:"heartbeat"`
 }
 
-// Alerts returns the alerts and their settings. It needs no leader.
+// Alerts returns the alerts and their settings. It works even if the cluster has no leader.
 func (c *Client) Alerts(ctx context.Context) (Alerts, error) {
 	return call[Alerts](ctx, c, queryTimeout, http.MethodGet, "/v1/alerts", nil)
 }
 
-// AddReceiver stores a receiver.
+// AddReceiver adds or replaces a destination for alerts.
 func (c *Client) AddReceiver(ctx context.Context, req ReceiverRequest) (ReceiverAdded, error) {
 	return call[ReceiverAdded](ctx, c, changeTimeout, http.MethodPost, "/v1/alerts/receivers", req)
 }
 
-// RemoveReceiver deletes a receiver.
+// RemoveReceiver deletes a destination for alerts.
 func (c *Client) RemoveReceiver(ctx context.Context, name string) error {
 	return c.changeReceiver(ctx, http.MethodDelete, name, "")
 }
@@ -179,18 +179,18 @@ func (c *Client) TestAlerts(ctx context.Context, req AlertTestRequest) ([]AlertT
 	return call[[]AlertTest](ctx, c, changeTimeout, http.MethodPost, "/v1/alerts/test", req)
 }
 
-// AddSilence holds alerts back for a while.
+// AddSilence suppresses notifications for the matching alerts for a limited time.
 func (c *Client) AddSilence(ctx context.Context, req SilenceRequest) (Silence, error) {
 	return call[Silence](ctx, c, changeTimeout, http.MethodPost, "/v1/alerts/silences", req)
 }
 
-// EndSilence ends a silence. system is the one that it names, if any.
+// EndSilence ends a silence early. system is the system that the silence is limited to, if any.
 func (c *Client) EndSilence(ctx context.Context, system, id string) error {
 	_, err := call[struct{}](ctx, c, changeTimeout, http.MethodDelete, "/v1/alerts/silences/"+url.PathEscape(id)+"?system="+url.QueryEscape(system), nil)
 	return err
 }
 
-// SetAlertTiming replaces all times of alerts.
+// SetAlertTiming replaces all intervals and delays of alerting.
 func (c *Client) SetAlertTiming(ctx context.Context, to AlertTiming) (AlertTiming, error) {
 	return call[AlertTiming](ctx, c, changeTimeout, http.MethodPost, "/v1/alerts/timing", to)
 }

@@ -14,11 +14,11 @@ const APITokenPrefix = "isonomia_api_" //nolint:gosec // not a secret
 type AccessToken struct {
 	Name    string    `json:"name"`
 	Role    string    `json:"role"`              // admin|deployer|reader|metrics
-	Systems []string  `json:"systems,omitempty"` // absent: all
+	Systems []string  `json:"systems,omitempty"` // the systems that the token may access; absent means all
 	Created time.Time `json:"created"`
 	Expires time.Time `json:"expires"`
 	By      string    `json:"by"`
-	Owner   string    `json:"owner,omitempty"` // the person with whose access it ends
+	Owner   string    `json:"owner,omitempty"` // the person whose revoked access also revokes this token
 	Token   string    `json:"token,omitempty"` // the secret; only in the answer that creates it
 }
 
@@ -26,14 +26,14 @@ type AccessToken struct {
 type AccessTokenRequest struct {
 	Name    string        `json:"name"`
 	Role    string        `json:"role,omitempty"`    // default reader
-	Systems []string      `json:"systems,omitempty"` // default: those of the caller
+	Systems []string      `json:"systems,omitempty"` // default: the systems that the caller may access
 	TTL     time.Duration `json:"ttl,omitempty"`     // nanoseconds; default 90 days, or until the caller's token expires
 }
 
 // Authorities is the answer of GET /v1/ca: the certificates (PEM) of the CAs that sign for HTTPS listeners.
 type Authorities struct {
 	Managers string `json:"managers"`
-	Workers  string `json:"workers"` // to be trusted only for scraping metrics
+	Workers  string `json:"workers"` // the workers' CA; trust it only for scraping metrics
 }
 
 // APITokens lists the API tokens that the caller may revoke, without their secrets.
@@ -46,7 +46,7 @@ func (c *Client) CreateAPIToken(ctx context.Context, req AccessTokenRequest) (Ac
 	return call[AccessToken](ctx, c, changeTimeout, http.MethodPost, "/v1/api-tokens", req)
 }
 
-// RevokeAPIToken revokes an API token, and all that were made with it.
+// RevokeAPIToken revokes an API token, and all tokens that were created with it.
 func (c *Client) RevokeAPIToken(ctx context.Context, name string) error {
 	_, err := call[struct{}](ctx, c, changeTimeout, http.MethodDelete, "/v1/api-tokens/"+url.PathEscape(name), nil)
 	return err

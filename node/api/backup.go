@@ -8,29 +8,29 @@ import (
 	"time"
 )
 
-// Kinds of events about remotes.
+// Kinds of event about backup remotes.
 const (
-	EventBackup       = "backup"        // a remote has changed, or works again
-	EventBackupFailed = "backup-failed" // a task has failed, or has found damage
+	EventBackup       = "backup"        // a backup remote has changed, or works again
+	EventBackupFailed = "backup-failed" // a backup, prune or check has failed, or has found damage
 )
 
-// Remote is a row of GET /v1/backup/remotes.
+// Remote is a backup destination, such as an S3 bucket, as listed by GET /v1/backup/remotes.
 type Remote struct {
 	Name       string        `json:"name"`
 	URL        string        `json:"url"`
-	Keep       time.Duration `json:"keep"`       // nanoseconds
-	Lock       time.Duration `json:"lock"`       // nanoseconds; 0: none
-	LimitRate  int64         `json:"limit_rate"` // bytes a second; 0: none
+	Keep       time.Duration `json:"keep"`       // how long backups are kept, in nanoseconds
+	Lock       time.Duration `json:"lock"`       // how long objects are protected from deletion, in nanoseconds; 0 means no lock
+	LimitRate  int64         `json:"limit_rate"` // upload limit in bytes per second; 0 means no limit
 	ReadOnly   bool          `json:"read_only"`
-	LastBackup *time.Time    `json:"last_backup"` // by this cluster; null: none
+	LastBackup *time.Time    `json:"last_backup"` // time of this cluster's last backup; null if there is none
 	Failure    string        `json:"failure,omitempty"`
 	Damage     string        `json:"damage,omitempty"`
-	// Traffic is that of the present month, and TrafficBefore that of the one before.
+	// Traffic is the traffic of the current month, and TrafficBefore is the traffic of the previous month.
 	Traffic       RemoteTraffic `json:"traffic,omitzero"`
 	TrafficBefore RemoteTraffic `json:"traffic_before,omitzero"`
 }
 
-// RemoteTraffic is what backups, prunes, checks and the snapshots that a remote holds have cost there in a month.
+// RemoteTraffic counts one month's requests and bytes on a backup remote, for backups, prunes, checks and evicted snapshots.
 type RemoteTraffic struct {
 	Month    string `json:"month"` // such as 2027-01, in UTC
 	Requests int64  `json:"requests"`
@@ -38,8 +38,7 @@ type RemoteTraffic struct {
 	Received int64  `json:"received"` // bytes
 }
 
-// RemoteRequest is the body of POST /v1/backup/remotes, which adds a remote, and of POST /v1/backup/remotes/set, which
-// changes what is given.
+// RemoteRequest is the body of POST /v1/backup/remotes, which adds a remote, and of POST /v1/backup/remotes/set, which changes the given fields.
 type RemoteRequest struct {
 	Name      string          `json:"name"`
 	URL       string          `json:"url,omitempty"`
@@ -47,15 +46,15 @@ type RemoteRequest struct {
 	Keep      *time.Duration  `json:"keep,omitempty"`
 	Lock      *time.Duration  `json:"lock,omitempty"`
 	LimitRate *int64          `json:"limit_rate,omitempty"`
-	ReadOnly  *bool           `json:"read_only,omitempty"` // to set false takes the remote over
-	// RecoveryKey opens the keys of a remote that has backups already. It is not stored.
+	ReadOnly  *bool           `json:"read_only,omitempty"` // setting it to false makes this cluster the remote's writer
+	// RecoveryKey decrypts the keys of a remote that already has backups. It is not stored.
 	RecoveryKey   string `json:"recovery_key,omitempty"`
 	AllowUnsigned bool   `json:"allow_unsigned,omitempty"`
-	// DropSnapshots gives up the snapshots that only the remote has, if its place lacks them.
+	// DropSnapshots discards the snapshots that exist only on the remote, if they are missing at its location.
 	DropSnapshots bool `json:"drop_snapshots,omitempty"`
-	// DisplaceWriter takes the remote although another cluster has written there since this one was recovered.
+	// DisplaceWriter makes this cluster the writer, even if another cluster has written to the remote since this cluster was recovered.
 	DisplaceWriter bool `json:"displace_writer,omitempty"`
-	// Plan allows what it names, in place of those two. A change that would do more is refused as stale.
+	// Plan confirms the effects that it lists, instead of DropSnapshots and DisplaceWriter. A change that would do more is refused as stale.
 	Plan *RemotePlan `json:"plan,omitempty"`
 }
 
@@ -66,7 +65,7 @@ type RemoteChanged struct {
 	Index    uint64   `json:"index"`
 }
 
-// BackupTask is the last element of the path of a request for work on remotes.
+// BackupTask is a task on backup remotes, and the last path element of POST /v1/backup/TASK.
 type BackupTask string
 
 // Values of BackupTask.
@@ -78,10 +77,10 @@ const (
 
 // BackupRequest is the body of POST /v1/backup/run, /prune and /check.
 type BackupRequest struct {
-	Name     string `json:"name,omitempty"`      // of a remote; "": all
-	System   string `json:"system,omitempty"`    // run: take new snapshots of this system only
-	ReadData bool   `json:"read_data,omitempty"` // check: read every byte
-	Damaged  bool   `json:"damaged,omitempty"`   // prune: also drop backups that are not whole
+	Name     string `json:"name,omitempty"`      // name of a backup remote; empty means all
+	System   string `json:"system,omitempty"`    // for run: take new snapshots of this system only
+	ReadData bool   `json:"read_data,omitempty"` // for check: read every byte
+	Damaged  bool   `json:"damaged,omitempty"`   // for prune: also delete incomplete or damaged backups
 }
 
 // BackupReport is the answer to a BackupRequest.
@@ -91,7 +90,7 @@ type BackupReport struct {
 	Remotes   []BackupOutcome `json:"remotes"`
 }
 
-// BackupOutcome is the result for one state (SYSTEM/SERVICE) or one remote.
+// BackupOutcome is the result of a backup task for one service's data (SYSTEM/SERVICE) or one remote.
 type BackupOutcome struct {
 	Name    string `json:"name"`
 	Summary string `json:"summary,omitempty"`
@@ -102,7 +101,7 @@ type BackupOutcome struct {
 // BackupProgress is a row of GET /v1/backup/progress: an upload that is under way.
 type BackupProgress struct {
 	Remote   string `json:"remote"`
-	Done     int64  `json:"done"` // bytes of files
+	Done     int64  `json:"done"` // bytes of files processed so far
 	Total    int64  `json:"total"`
 	Uploaded int64  `json:"uploaded"` // bytes sent
 }
@@ -114,8 +113,8 @@ type Backup struct {
 	At        time.Time        `json:"at"`
 	Cluster   string           `json:"cluster"`
 	Snapshots []BackupSnapshot `json:"snapshots"`
-	Kept      string           `json:"kept,omitempty"` // why retention keeps it
-	Expired   bool             `json:"expired"`        // the next prune drops it
+	Kept      string           `json:"kept,omitempty"` // why retention keeps the backup
+	Expired   bool             `json:"expired"`        // the next prune deletes the backup
 	Damage    string           `json:"damage,omitempty"`
 }
 
@@ -129,56 +128,56 @@ type BackupSnapshot struct {
 	Verified   bool      `json:"verified"`
 }
 
-// BackupStatus is a row of GET /v1/backup/status: one managed state. What has never happened is null. A snapshot that
-// has failed its verification does not count.
+// BackupStatus is a row of GET /v1/backup/status, for one volume or database. A time is null if the event has never happened. Snapshots that failed
+// verification are ignored.
 type BackupStatus struct {
 	System         string        `json:"system"`
 	Service        string        `json:"service"`
 	LastSnapshot   *time.Time    `json:"last_snapshot"`
 	LastOffsite    *time.Time    `json:"last_offsite"`  // when the newest snapshot on any remote was taken
-	LastVerified   *time.Time    `json:"last_verified"` // when a verification or a drill last passed
-	LastProven     *time.Time    `json:"last_proven"`   // when a drill last restored it from a remote
+	LastVerified   *time.Time    `json:"last_verified"` // when a verification or a restore drill last passed
+	LastProven     *time.Time    `json:"last_proven"`   // when a restore drill last restored the data from a remote
 	RestoreSeconds *float64      `json:"restore_seconds"`
-	Remotes        []OffsiteCopy `json:"remotes"` // empty with offsite = false
-	// Label is as in Instance.
+	Remotes        []OffsiteCopy `json:"remotes"` // empty if the model sets offsite = false
+	// Label is the service's display name, as in Instance.
 	Label string `json:"label,omitempty"`
 }
 
-// OffsiteCopy is the newest copy of a state on a remote.
+// OffsiteCopy is the newest snapshot of a service's data on one backup remote.
 type OffsiteCopy struct {
 	Remote     string   `json:"remote"`
 	Generation uint64   `json:"generation"`
-	AgeSeconds *float64 `json:"age_seconds"` // of its data
-	// Bad is the generation of a newer copy there that has failed its verification.
+	AgeSeconds *float64 `json:"age_seconds"` // age of the data in the snapshot
+	// Bad is the number of a newer snapshot on the remote that failed its verification.
 	Bad uint64 `json:"bad,omitempty"`
 }
 
-// Remotes lists the remotes.
+// Remotes lists the cluster's backup remotes.
 func (c *Client) Remotes(ctx context.Context) ([]Remote, error) {
 	return call[[]Remote](ctx, c, queryTimeout, http.MethodGet, "/v1/backup/remotes", nil)
 }
 
-// AddRemote probes a remote and adds it.
+// AddRemote checks that a backup remote is usable, and adds it.
 func (c *Client) AddRemote(ctx context.Context, req RemoteRequest) (RemoteChanged, error) {
 	return call[RemoteChanged](ctx, c, noTimeout, http.MethodPost, "/v1/backup/remotes", req)
 }
 
-// SetRemote changes a remote.
+// SetRemote changes the settings of a backup remote.
 func (c *Client) SetRemote(ctx context.Context, req RemoteRequest) (RemoteChanged, error) {
 	return call[RemoteChanged](ctx, c, noTimeout, http.MethodPost, "/v1/backup/remotes/set", req)
 }
 
-// RemoveRemote forgets a remote, and leaves its backups where they are.
+// RemoveRemote removes a backup remote from the cluster, without deleting the backups on it.
 func (c *Client) RemoveRemote(ctx context.Context, name string) (Remote, error) {
 	return call[Remote](ctx, c, changeTimeout, http.MethodDelete, "/v1/backup/remotes/"+url.PathEscape(name), nil)
 }
 
-// RemoveRemoteWithSnapshots is RemoveRemote that also gives up the snapshots that only the remote has.
+// RemoveRemoteWithSnapshots is like RemoveRemote, but also discards the snapshots that exist only on the remote.
 func (c *Client) RemoveRemoteWithSnapshots(ctx context.Context, name string) (Remote, error) {
 	return call[Remote](ctx, c, changeTimeout, http.MethodDelete, "/v1/backup/remotes/"+url.PathEscape(name)+"?drop_snapshots=1", nil)
 }
 
-// RunBackupTask waits for a task on remotes. The task goes on if ctx ends.
+// RunBackupTask runs a backup, prune or check, and waits for its result. The task continues if ctx is cancelled.
 func (c *Client) RunBackupTask(ctx context.Context, task BackupTask, req BackupRequest) (BackupReport, error) {
 	return call[BackupReport](ctx, c, noTimeout, http.MethodPost, "/v1/backup/"+string(task), req)
 }
@@ -193,7 +192,7 @@ func (c *Client) Backups(ctx context.Context, remote string) ([]Backup, error) {
 	return call[[]Backup](ctx, c, noTimeout, http.MethodGet, "/v1/backups?remote="+url.QueryEscape(remote), nil)
 }
 
-// BackupStatus lists the managed states of a system, or of all if system is "".
+// BackupStatus returns the backup status of each volume and database of a system, or of all systems if system is "".
 func (c *Client) BackupStatus(ctx context.Context, system string) ([]BackupStatus, error) {
 	return call[[]BackupStatus](ctx, c, queryTimeout, http.MethodGet, "/v1/backup/status?system="+url.QueryEscape(system), nil)
 }

@@ -7,31 +7,31 @@ import (
 	"time"
 )
 
-// RemotePlanRequest is the body of POST /v1/backup/plan. It has one of its fields.
+// RemotePlanRequest is the body of POST /v1/backup/plan. Exactly one of its fields is set.
 type RemotePlanRequest struct {
 	Set    *RemoteRequest `json:"set,omitempty"`
 	Prune  *PruneRequest  `json:"prune,omitempty"`
-	Remove string         `json:"remove,omitempty"` // the name of a remote
+	Remove string         `json:"remove,omitempty"` // name of the backup remote to remove
 }
 
-// RemotePlan is what a command for a remote gives up.
+// RemotePlan lists the backups and snapshots that would be lost by changing, pruning or removing a backup remote.
 type RemotePlan struct {
 	Remote string `json:"remote"`
-	// Snapshots are those of which the remote has the last copy.
+	// Snapshots lists the snapshots whose last copy is on the remote.
 	Snapshots []RemoteSnapshot `json:"snapshots,omitempty"`
-	// Seal stands for Snapshots in the request for a removal.
+	// Seal is a digest of Snapshots. A removal request sends it to confirm that list.
 	Seal string `json:"seal,omitempty"`
-	// Foreign are those that it holds for clusters that wrote there before.
+	// Foreign lists the snapshots that other clusters stored on the remote earlier.
 	Foreign []RemoteSnapshot `json:"foreign,omitempty"`
-	// LeftBehind are the newest backed-up snapshots, which stay in a place that the cluster no longer reads.
+	// LeftBehind lists the newest backed-up snapshots that stay at a location which the cluster no longer reads.
 	LeftBehind []RemoteSnapshot `json:"left_behind,omitempty"`
-	Backups    []string         `json:"backups,omitempty"` // the ids of those that are dropped, or expire
-	History    []DroppedHistory `json:"history,omitempty"` // what is in them
-	Unread     string           `json:"unread,omitempty"`  // why it is not known which backups expire
+	Backups    []string         `json:"backups,omitempty"` // ids of the backups that would be deleted or would expire
+	History    []DroppedHistory `json:"history,omitempty"` // the data contained in those backups
+	Unread     string           `json:"unread,omitempty"`  // why the expiring backups could not be determined
 	Writer     *DisplacedWriter `json:"writer,omitempty"`
 }
 
-// IsHarmless reports whether the command gives up nothing.
+// IsHarmless reports whether the planned command loses no data and displaces no other cluster.
 func (p RemotePlan) IsHarmless() bool {
 	return len(p.Snapshots)+len(p.Foreign)+len(p.LeftBehind)+len(p.Backups) == 0 && p.Unread == "" && p.Writer == nil
 }
@@ -45,42 +45,43 @@ type RemoteSnapshot struct {
 	At         time.Time `json:"at"`
 }
 
-// DroppedHistory is what goes of a service's data with some backups. Without a service, it is of the deployments and secrets.
+// DroppedHistory summarizes the history of one service's data that is lost when backups are deleted. With an empty Service, it describes the
+// deployments and secrets.
 type DroppedHistory struct {
 	System  string    `json:"system,omitempty"`
 	Service string    `json:"service,omitempty"`
 	Backups int       `json:"backups"`
 	Oldest  time.Time `json:"oldest"`
 	Newest  time.Time `json:"newest"`
-	Last    bool      `json:"last"` // no other backup on the remote has these data
+	Last    bool      `json:"last"` // no other backup on the remote contains this data
 }
 
-// DisplacedWriter is another cluster, which can no longer back up to a remote once this one takes it.
+// DisplacedWriter describes another cluster that can no longer back up to a remote once this cluster becomes its writer.
 type DisplacedWriter struct {
-	LastBackup    *time.Time `json:"last_backup"`    // null: none
-	SinceRecovery bool       `json:"since_recovery"` // it has written there since this cluster was recovered
+	LastBackup    *time.Time `json:"last_backup"`    // null if the other cluster has made no backup
+	SinceRecovery bool       `json:"since_recovery"` // the other cluster has written to the remote since this cluster was recovered
 }
 
 // PruneRequest is the body of POST /v1/backup/prune-planned.
 type PruneRequest struct {
 	Name          string `json:"name"`
-	Damaged       bool   `json:"damaged,omitempty"`        // also drop the backups and snapshots that are not whole
-	FormerWriters bool   `json:"former_writers,omitempty"` // also drop the snapshots that the remote holds for other clusters
-	// Plan names all that may go. It is left out to ask for a plan.
+	Damaged       bool   `json:"damaged,omitempty"`        // also delete the incomplete or damaged backups and snapshots
+	FormerWriters bool   `json:"former_writers,omitempty"` // also delete the snapshots that other clusters stored on the remote
+	// Plan lists everything that may be deleted. Omit it when asking for a plan.
 	Plan *RemotePlan `json:"plan,omitempty"`
 }
 
-// PlanRemote says what a command for a remote would give up.
+// PlanRemote returns what changing, pruning or removing a backup remote would delete.
 func (c *Client) PlanRemote(ctx context.Context, req RemotePlanRequest) (RemotePlan, error) {
 	return call[RemotePlan](ctx, c, noTimeout, http.MethodPost, "/v1/backup/plan", req)
 }
 
-// PruneAsPlanned drops no more than a plan names. It stops if ctx ends.
+// PruneAsPlanned prunes a backup remote, and deletes nothing that the plan does not list. It stops if ctx is cancelled.
 func (c *Client) PruneAsPlanned(ctx context.Context, req PruneRequest) (BackupOutcome, error) {
 	return call[BackupOutcome](ctx, c, noTimeout, http.MethodPost, "/v1/backup/prune-planned", req)
 }
 
-// RemoveRemoteAsPlanned is RemoveRemoteWithSnapshots that refuses if those are not the snapshots of a plan.
+// RemoveRemoteAsPlanned is like RemoveRemoteWithSnapshots, but is refused if the snapshots to discard differ from those in the plan.
 func (c *Client) RemoveRemoteAsPlanned(ctx context.Context, p RemotePlan) (Remote, error) {
 	path := "/v1/backup/remotes/" + url.PathEscape(p.Remote) + "?drop_snapshots=1&seal=" + url.QueryEscape(p.Seal)
 	return call[Remote](ctx, c, changeTimeout, http.MethodDelete, path, nil)

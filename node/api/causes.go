@@ -1,16 +1,16 @@
 package api
 
-// ProblemGroup is a problem with those that follow from it.
+// ProblemGroup is a root-cause problem together with the problems that it causes.
 type ProblemGroup struct {
 	Cause Problem
 	// Members are indexes into the list that was grouped: first the cause, if the list has it, then its consequences.
 	Members []int
-	// Severity is that of the first member in the list, which is the most urgent one.
+	// Severity is the severity of the group's most urgent problem.
 	Severity string
 }
 
-// GroupByCause groups a list that has the most urgent problems first. A cause takes the place of its most urgent
-// consequence, also if the list itself lacks it.
+// GroupByCause groups problems, sorted most urgent first, by their root cause. Each group takes the position of its most urgent member, even if the
+// cause itself is not in the list.
 func GroupByCause(problems []Problem) (groups []ProblemGroup) {
 	type identity struct{ code, system, service, node, message string }
 	index := map[identity]int{}

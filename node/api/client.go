@@ -112,7 +112,7 @@ func (c *Client) status(ctx context.Context, q url.Values, consistent bool) (Sta
 	if err != nil {
 		return s, err
 	}
-	return s.withVerdicts(), nil
+	return s.ensureAssessed(), nil
 }
 
 // Ports lists the numbers that services hold.

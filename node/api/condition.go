@@ -6,48 +6,48 @@ import (
 	"slices"
 )
 
-// Condition is a node's verdict on the cluster, a system, a service or an instance.
+// Condition is a one-word summary of the health of the cluster, a system, a service or an instance.
 type Condition string
 
-// The conditions. Treat one that is not listed as ConditionUnknown.
+// Values of Condition. Clients should treat any other value as ConditionUnknown.
 const (
 	ConditionReady     Condition = "ready"
 	ConditionIdle      Condition = "idle"      // sleeping, a finished job, or nothing deployed
-	ConditionStopped   Condition = "stopped"   // by a person
-	ConditionDeploying Condition = "deploying" // on its way to what is wanted
-	ConditionUnknown   Condition = "unknown"   // its node did not answer
-	ConditionDegraded  Condition = "degraded"  // unhealthy, or down in part
+	ConditionStopped   Condition = "stopped"   // stopped by a user
+	ConditionDeploying Condition = "deploying" // still changing to the desired state
+	ConditionUnknown   Condition = "unknown"   // the instance's node did not answer
+	ConditionDegraded  Condition = "degraded"  // unhealthy, or partly down
 	ConditionDown      Condition = "down"
 	ConditionObsolete  Condition = "obsolete" // an instance or a service that is no longer wanted
 )
 
-// byUrgency orders the conditions. A whole has the most urgent one of its parts.
-var byUrgency = []Condition{ConditionObsolete, ConditionStopped, ConditionIdle, ConditionReady, ConditionDeploying, ConditionUnknown, ConditionDegraded, ConditionDown}
+// conditionsByUrgency lists the conditions from least to most urgent. A service or system takes the most urgent condition of its parts.
+var conditionsByUrgency = []Condition{ConditionObsolete, ConditionStopped, ConditionIdle, ConditionReady, ConditionDeploying, ConditionUnknown, ConditionDegraded, ConditionDown}
 
-func (c Condition) outranks(other Condition) bool {
-	return slices.Index(byUrgency, c) > slices.Index(byUrgency, other)
+func (c Condition) isMoreUrgentThan(other Condition) bool {
+	return slices.Index(conditionsByUrgency, c) > slices.Index(conditionsByUrgency, other)
 }
 
-// ServiceStatus sums up the instances of one service.
+// ServiceStatus summarizes the status of all instances of one service.
 type ServiceStatus struct {
 	Name       string    `json:"name"`
 	Condition  Condition `json:"condition"`
-	ShownPhase string    `json:"shown_phase"`      // of its most urgent instance
-	Reason     string    `json:"reason,omitempty"` // of that instance
+	ShownPhase string    `json:"shown_phase"`      // phase of the instance with the most urgent condition
+	Reason     string    `json:"reason,omitempty"` // reason given by the instance with the most urgent condition
 	Ready      int       `json:"ready"`
-	Wanted     int       `json:"wanted"` // instances that are neither obsolete nor stopped by a person
-	// Settled says that each instance that is waited for has its wanted phase, and that the obsolete ones are gone.
+	Wanted     int       `json:"wanted"` // number of instances that are neither obsolete nor stopped by a user
+	// Settled is set if every required instance has reached its desired phase, and all obsolete instances are gone.
 	Settled bool `json:"settled"`
 }
 
-// Progress says how far the instances of a system are from what is wanted.
+// Progress says how many instances of a system have reached their desired phase.
 type Progress struct {
 	Done    int       `json:"done"`
-	Total   int       `json:"total"`             // obsolete instances count until they are gone
-	Waiting []Awaited `json:"waiting,omitempty"` // at most 20, those that are busy or have failed first
+	Total   int       `json:"total"`             // includes obsolete instances until they are gone
+	Waiting []Awaited `json:"waiting,omitempty"` // at most 20 instances; busy or failed ones come first
 }
 
-const maxAwaited = 20
+const maxWaitingInstancesShown = 20
 
 // Awaited is an instance that a deployment waits for.
 type Awaited struct {
@@ -57,8 +57,8 @@ type Awaited struct {
 	Reason  string `json:"reason,omitempty"`
 }
 
-// Assessed returns s with its verdicts derived from its other fields. A node calls it for each answer. It is in this
-// package so that Client can do the same for a node of an earlier release.
+// Assessed returns s with its conditions, progress and summary computed from its other fields. The server calls it for each response. It is in this
+// package so that Client can do the same for a server of an earlier release.
 func (s Status) Assessed() Status {
 	s.Instances, s.Services = slices.Clone(s.Instances), []ServiceStatus{}
 	var names []string
@@ -73,20 +73,20 @@ func (s Status) Assessed() Status {
 	for _, name := range names {
 		s.Services = append(s.Services, assessService(name, byService[name]))
 	}
-	s.Progress = progressOf(s.Instances)
+	s.Progress = deploymentProgress(s.Instances)
 	s.Condition, s.Summary = s.condition(), s.summary()
 	return s
 }
 
-// withVerdicts leaves alone the verdicts that a node has sent.
-func (s Status) withVerdicts() Status {
+// ensureAssessed computes the conditions of s only if the server has not sent them.
+func (s Status) ensureAssessed() Status {
 	if s.Condition != "" {
 		return s
 	}
 	return s.Assessed()
 }
 
-func (in *Instance) assess(hasOthers bool) {
+func (in *Instance) setDerivedStatus(hasOthers bool) {
 	in.ShownPhase, in.Condition = in.Phase, in.condition()
 	if in.Phase == PhaseActive && in.Health == HealthDegraded {
 		in.ShownPhase = HealthDegraded
@@ -117,25 +117,25 @@ func (in *Instance) condition() Condition {
 	return ConditionDeploying
 }
 
-// serves reports whether the instance takes connections.
-func (in *Instance) serves() bool { return in.Phase == PhaseActive || in.Phase == PhaseSleeping }
+func (in *Instance) acceptsConnections() bool {
+	return in.Phase == PhaseActive || in.Phase == PhaseSleeping
+}
 
-// arrived reports whether the instance has the phase that is wanted.
-func (in *Instance) arrived() bool {
-	there := in.serves()
+func (in *Instance) hasReachedDesiredPhase() bool {
+	there := in.acceptsConnections()
 	if in.StoppedBy != "" {
 		there = in.Phase == PhaseStopped
 	}
 	return !in.Obsolete && (there || in.Phase == PhaseDone)
 }
 
-// assessService also assesses the instances.
+// assessService summarizes a service's status. It also sets the condition of each instance.
 func assessService(name string, instances []*Instance) ServiceStatus {
 	out, worst := ServiceStatus{Name: name, Settled: true}, instances[0]
 	hasOthers := slices.ContainsFunc(instances, func(in *Instance) bool { return !in.Obsolete && in.Phase != PhaseLost })
 	for _, in := range instances {
-		in.assess(hasOthers)
-		if in.Condition.outranks(worst.Condition) {
+		in.setDerivedStatus(hasOthers)
+		if in.Condition.isMoreUrgentThan(worst.Condition) {
 			worst = in
 		}
 		if !in.Obsolete && in.StoppedBy == "" {
@@ -144,11 +144,11 @@ func assessService(name string, instances []*Instance) ServiceStatus {
 				out.Ready++
 			}
 		}
-		out.Settled = out.Settled && (in.Dispensable || in.arrived())
+		out.Settled = out.Settled && (in.Dispensable || in.hasReachedDesiredPhase())
 	}
 	out.Condition, out.ShownPhase, out.Reason = worst.Condition, worst.ShownPhase, worst.Reason
 	switch {
-	case out.Condition == ConditionDown && slices.ContainsFunc(instances, (*Instance).serves):
+	case out.Condition == ConditionDown && slices.ContainsFunc(instances, (*Instance).acceptsConnections):
 		out.Condition = ConditionDegraded
 	case out.Condition == ConditionReady && !out.Settled:
 		out.Condition = ConditionDeploying
@@ -156,32 +156,32 @@ func assessService(name string, instances []*Instance) ServiceStatus {
 	return out
 }
 
-func progressOf(instances []Instance) Progress {
+func deploymentProgress(instances []Instance) Progress {
 	p := Progress{Total: len(instances)}
 	var queued []Awaited
 	for i := range instances {
 		in := &instances[i]
 		awaited := Awaited{Service: in.Service, Node: in.Node, Phase: in.ShownPhase, Reason: in.Reason}
 		switch {
-		case in.arrived():
+		case in.hasReachedDesiredPhase():
 			p.Done++
 		case in.Dispensable:
 			p.Total--
-		case in.Phase == PhasePlanned || in.Phase == PhasePrepared || in.serves():
+		case in.Phase == PhasePlanned || in.Phase == PhasePrepared || in.acceptsConnections():
 			queued = append(queued, awaited)
 		default:
 			p.Waiting = append(p.Waiting, awaited)
 		}
 	}
 	p.Waiting = append(p.Waiting, queued...)
-	p.Waiting = p.Waiting[:min(len(p.Waiting), maxAwaited)]
+	p.Waiting = p.Waiting[:min(len(p.Waiting), maxWaitingInstancesShown)]
 	return p
 }
 
 func (s Status) condition() Condition {
 	worst, anyWorks := ConditionObsolete, false
 	for _, svc := range s.Services {
-		if svc.Condition.outranks(worst) {
+		if svc.Condition.isMoreUrgentThan(worst) {
 			worst = svc.Condition
 		}
 		anyWorks = anyWorks || svc.Ready > 0 && svc.ShownPhase != PhaseDone || svc.Condition == ConditionDegraded
@@ -193,11 +193,11 @@ func (s Status) condition() Condition {
 		return ConditionDown
 	case worst == ConditionDown || s.Outcome == OutcomeStuck:
 		return ConditionDegraded
-	case worst.outranks(ConditionDeploying):
+	case worst.isMoreUrgentThan(ConditionDeploying):
 		return worst
 	case !s.Settled && len(s.Services) > 0:
 		return ConditionDeploying
-	case worst == ConditionDeploying: // a service wakes, or a job runs
+	case worst == ConditionDeploying: // a sleeping service is waking up, or a job is running
 		return ConditionReady
 	case worst == ConditionObsolete:
 		return ConditionIdle
@@ -212,7 +212,7 @@ func (s Status) summary() string {
 	ready, wanted, worst := 0, 0, s.Services[0]
 	for _, svc := range s.Services {
 		ready, wanted = ready+svc.Ready, wanted+svc.Wanted
-		if svc.Condition.outranks(worst.Condition) {
+		if svc.Condition.isMoreUrgentThan(worst.Condition) {
 			worst = svc
 		}
 	}
@@ -222,7 +222,7 @@ func (s Status) summary() string {
 		return cmp.Or(worst.Reason, worst.ShownPhase)
 	case worst.Condition == ConditionUnknown:
 		return line + "; the health of " + worst.Name + " is unknown"
-	case worst.Condition.outranks(ConditionReady):
+	case worst.Condition.isMoreUrgentThan(ConditionReady):
 		return line + "; " + worst.Name + " is " + string(worst.Condition)
 	}
 	return line
@@ -232,7 +232,7 @@ func (s Status) summary() string {
 func (o Overview) Assessed() Overview {
 	o.Condition = ConditionReady
 	for _, s := range o.Systems {
-		if s.Condition.outranks(o.Condition) {
+		if s.Condition.isMoreUrgentThan(o.Condition) {
 			o.Condition = s.Condition
 		}
 	}

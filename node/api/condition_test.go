@@ -52,7 +52,7 @@ func TestConditionOfASystem(t *testing.T) {
 func TestProgressNamesBusyInstancesFirst(t *testing.T) {
 	t.Parallel()
 	waiting := statusOf(OutcomeRunning, false, strings.Repeat("app:prepared ", 30)+"db:starting").Progress.Waiting
-	if len(waiting) != maxAwaited || waiting[0].Service != "db" {
+	if len(waiting) != maxWaitingInstancesShown || waiting[0].Service != "db" {
 		t.Errorf("got %v", waiting)
 	}
 }
@@ -76,7 +76,7 @@ func TestConditionOfTheCluster(t *testing.T) {
 
 func TestOnlyMissingVerdictsAreAdded(t *testing.T) {
 	t.Parallel()
-	if own, added := (Status{Condition: "new"}).withVerdicts(), (Status{}).withVerdicts(); own.Condition != "new" || added.Condition != ConditionIdle {
+	if own, added := (Status{Condition: "new"}).ensureAssessed(), (Status{}).ensureAssessed(); own.Condition != "new" || added.Condition != ConditionIdle {
 		t.Errorf("got %s and %s", own.Condition, added.Condition)
 	}
 }

@@ -7,60 +7,60 @@ import (
 	"time"
 )
 
-// CopyKind is the form in which a copy has its data.
+// CopyKind is the form in which a copy of a service's data is stored, such as a replica or a snapshot.
 type CopyKind string
 
-// Kinds of copy.
+// Values of CopyKind.
 const (
 	CopyLive     CopyKind = "live"
 	CopyReplica  CopyKind = "replica"
-	CopyOld      CopyKind = "old" // left behind by a move or a take-over
+	CopyOld      CopyKind = "old" // files left on the old node after a move or a failover
 	CopySnapshot CopyKind = "snapshot"
 	CopyBackup   CopyKind = "backup"
 )
 
-// DataCopy is one place that has a service's data of one time.
+// DataCopy describes one copy of a service's data: where it is stored, in which form, and how old it is.
 type DataCopy struct {
 	System    string   `json:"system"`
 	Service   string   `json:"service"`
 	Container string   `json:"container"`
 	Kind      CopyKind `json:"kind"`
-	Node      string   `json:"node,omitempty"` // name
+	Node      string   `json:"node,omitempty"` // node name
 	Remote    string   `json:"remote,omitempty"`
-	// Generation is the number of a snapshot, also in a backup.
+	// Generation is the snapshot's number, if the copy is a snapshot or part of a backup.
 	Generation uint64 `json:"generation,omitempty"`
 	Stray      bool   `json:"stray,omitempty"`
-	// Current says that it has every acknowledged write. Otherwise At is the time of its data, if that is known.
+	// Current is set if the copy has every acknowledged write. Otherwise At is the time of its data, if that is known.
 	Current bool      `json:"current"`
 	At      time.Time `json:"at,omitzero"`
 	InReach bool      `json:"in_reach"`
-	// Only says that no other node or remote within reach is known to have its data.
+	// Only is set if no other reachable node or backup remote is known to have the same data.
 	Only bool `json:"only"`
 }
 
-// SalvageRequest is the body of POST /v1/snapshots/salvage. With neither Paths nor Dismiss it changes nothing.
+// SalvageRequest is the body of POST /v1/snapshots/salvage, which recovers files lost in a failover. Without Paths or Dismiss, it only lists them.
 type SalvageRequest struct {
 	System  string `json:"system"`
 	Service string `json:"service"`
-	// Generation is the snapshot to look at; 0: the old copy of the last take-over.
+	// Generation is the number of the snapshot to examine. 0 selects the old data saved after the last failover.
 	Generation uint64 `json:"generation,omitempty"`
-	// Paths are the files and directories to bring back; "." is all. No file is overwritten.
+	// Paths lists the files and directories to recover; "." means all. Existing files are never overwritten.
 	Paths []string `json:"paths,omitempty"`
-	// Dismiss ends the service's problems writes_lost; with Generation, only that snapshot's. No data go by it.
+	// Dismiss clears the service's writes_lost problems, or with Generation only that snapshot's. It deletes no data.
 	Dismiss bool `json:"dismiss,omitempty"`
 }
 
-// Salvage is what take-overs have left of a service's writes.
+// Salvage describes the writes that a service lost in failovers, and which files can be recovered from its old data.
 type Salvage struct {
-	Losses     []string `json:"losses"`     // for people
-	Generation uint64   `json:"generation"` // 0: no old copy is saved
-	// Whole says that single files cannot be brought back: the data are a database's or a repository's, or are not deployed.
+	Losses     []string `json:"losses"`     // human-readable descriptions
+	Generation uint64   `json:"generation"` // number of the snapshot with the old data; 0 if none is saved
+	// Whole is set if single files cannot be recovered, because the data belongs to a database, a repository or an undeployed service.
 	Whole bool           `json:"whole,omitempty"`
 	Files []SalvagedFile `json:"files"`
-	More  bool           `json:"more,omitempty"` // Files is cut short
+	More  bool           `json:"more,omitempty"` // the list of files is truncated
 }
 
-// SalvagedFile is a file that the snapshot has anew or changed.
+// SalvagedFile is a file that was created or changed in the saved old data.
 type SalvagedFile struct {
 	Path     string        `json:"path"`
 	Size     int64         `json:"size"` // bytes
@@ -68,16 +68,16 @@ type SalvagedFile struct {
 	Modified time.Time     `json:"modified"`
 }
 
-// SalvageStatus says how a file of a snapshot stands to the service's present data.
+// SalvageStatus says how a file in a snapshot compares with the service's current data.
 type SalvageStatus string
 
 // Values of SalvageStatus.
 const (
-	SalvageMissing SalvageStatus = "missing" // it can be brought back
-	SalvageFetched SalvageStatus = "fetched" // by this request
-	SalvagePresent SalvageStatus = "present" // the service has it, by its size and time
-	SalvageTaken   SalvageStatus = "taken"   // the service has another file of that name
-	SalvageJournal SalvageStatus = "journal" // it would damage the database beside it
+	SalvageMissing SalvageStatus = "missing" // the service lacks the file, and it can be recovered
+	SalvageFetched SalvageStatus = "fetched" // this request has recovered the file
+	SalvagePresent SalvageStatus = "present" // the service already has the file, judging by size and modification time
+	SalvageTaken   SalvageStatus = "taken"   // the service has a different file with the same name
+	SalvageJournal SalvageStatus = "journal" // a database journal, which would damage the database next to it if recovered
 )
 
 // StartEmptyRequest is the body of POST /v1/restore/empty.
@@ -93,12 +93,12 @@ func (c *Client) Copies(ctx context.Context, system, service string) ([]DataCopy
 	return call[[]DataCopy](ctx, c, queryTimeout, http.MethodGet, path, nil)
 }
 
-// Salvage lists or brings back what only an old copy has.
+// Salvage lists or recovers the files that exist only in a service's old data from before a failover.
 func (c *Client) Salvage(ctx context.Context, req SalvageRequest) (Salvage, error) {
 	return call[Salvage](ctx, c, stateTimeout, http.MethodPost, "/v1/snapshots/salvage", req)
 }
 
-// StartEmpty lets a service whose data are lost begin anew.
+// StartEmpty lets a service whose data is lost start again with no data.
 func (c *Client) StartEmpty(ctx context.Context, req StartEmptyRequest) (ActionPlan, error) {
 	return call[ActionPlan](ctx, c, stateTimeout, http.MethodPost, "/v1/restore/empty", req)
 }

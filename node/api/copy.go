@@ -15,23 +15,23 @@ type CopyRequest struct {
 	Node    string `json:"node,omitempty"`
 	Index   *int   `json:"index,omitempty"`
 	User    string `json:"user,omitempty"`
-	// Path is absolute, or below the service's working directory, or below "~", its home.
+	// Path is absolute, relative to the service's working directory, or relative to the service's home directory ("~").
 	Path string `json:"path"`
-	// Top is the name of the file or directory in the archive. With "." or "", the archive has a directory's contents.
+	// Top names the top-level file or directory in the archive. With "." or "", the archive has only a directory's contents.
 	Top    string `json:"top,omitempty"`
-	Upload bool   `json:"upload,omitempty"` // to the service
-	// Owners keeps the numbers of users and groups. With it, ask for the protocol isonomia-exec-2.
+	Upload bool   `json:"upload,omitempty"` // copy to the service instead of from it
+	// Owners preserves numeric user and group ids. It requires the protocol isonomia-exec-2.
 	Owners bool `json:"owners,omitempty"`
-	// EvenIfStopped uses a fresh instance, as POST /v1/run does, if the service is stopped, sleeps or fails. Only what is copied
-	// into a volume outlives that instance.
+	// EvenIfStopped uses a temporary instance, as POST /v1/run does, if the service is stopped, sleeping or failing. Only files copied into a volume
+	// outlive that instance.
 	EvenIfStopped bool `json:"even_if_stopped,omitempty"`
 }
 
-func (r CopyRequest) needsProtocol2() bool { return r.Owners }
+func (r CopyRequest) needsExecProtocol2() bool { return r.Owners }
 
-// Copy sends a tar archive from in to a service, or writes one of its files to out. warn hears of files that are left out.
+// Copy uploads a tar archive from in to a service, or downloads the service's files to out as a tar archive. It calls warn for skipped files.
 func (c *Client) Copy(ctx context.Context, req CopyRequest, in io.Reader, out io.Writer, warn func(string)) error {
-	said := &lastLine{earlier: warn}
+	said := &lastLineWriter{earlier: warn}
 	code, err := c.session(ctx, "/v1/cp", req, ExecStreams{In: in, Out: out, Errors: said})
 	last := strings.TrimSpace(said.text)
 	if err == nil && code != 0 {
@@ -43,13 +43,13 @@ func (c *Client) Copy(ctx context.Context, req CopyRequest, in io.Reader, out io
 	return err
 }
 
-// lastLine keeps the last line that is written to it, and passes on the others.
-type lastLine struct {
+// lastLineWriter keeps the last line written to it, and passes each earlier line to a callback.
+type lastLineWriter struct {
 	text    string
 	earlier func(string)
 }
 
-func (l *lastLine) Write(p []byte) (int, error) {
+func (l *lastLineWriter) Write(p []byte) (int, error) {
 	for l.text += string(p); ; {
 		line, rest, _ := strings.Cut(l.text, "\n")
 		if rest == "" && len(line) < MaxFrame {

@@ -13,26 +13,27 @@ import (
 type DrillRequest struct {
 	System  string `json:"system,omitempty"`
 	Service string `json:"service"`
-	Remote  string `json:"remote,omitempty"` // "": one whose drill did not pass, or was longest ago
-	Node    string `json:"node,omitempty"`   // name; "": the leader chooses
-	Random  bool   `json:"random,omitempty"` // any backup with the service, and not the newest
-	// Exempt and Watch are for POST /v1/drills/accept: a table that may shrink from now on, or one that no longer may. No other loss is accepted then.
+	Remote  string `json:"remote,omitempty"` // if empty, a remote whose last drill did not pass, or is the oldest
+	Node    string `json:"node,omitempty"`   // node name; if empty, the leader chooses
+	Random  bool   `json:"random,omitempty"` // test a random backup that contains the service, instead of the newest
+	// Exempt and Watch apply to POST /v1/drills/accept. Exempt names a table that may shrink from now on, and Watch one that no longer may. With
+	// either, no other decrease in data is accepted.
 	Exempt string `json:"exempt,omitempty"`
 	Watch  string `json:"watch,omitempty"`
 }
 
-// DrillVerdict is the result of a drill.
+// DrillVerdict is the result of a restore drill, which is a test restore of a backup.
 type DrillVerdict string
 
-// Verdicts of drills.
+// Values of DrillVerdict.
 const (
 	DrillPassed  DrillVerdict = "passed"
 	DrillFailed  DrillVerdict = "failed"
-	DrillShrunk  DrillVerdict = "shrunk"  // the service works, with far fewer data than before
-	DrillUntried DrillVerdict = "untried" // nothing is known about the backup
+	DrillShrunk  DrillVerdict = "shrunk"  // the restored service works, but has far less data than before
+	DrillUntried DrillVerdict = "untried" // the drill could not run, so nothing is known about the backup
 )
 
-// Drill is an attempt to bring a service back from a remote, cut off from production.
+// Drill is a restore drill: an attempt to restore a service from a backup remote and start it in isolation from production.
 type Drill struct {
 	System     string       `json:"system"`
 	Service    string       `json:"service"`
@@ -40,41 +41,41 @@ type Drill struct {
 	Reason     string       `json:"reason,omitempty"`
 	Remote     string       `json:"remote"`
 	Backup     string       `json:"backup,omitempty"`
-	Generation uint64       `json:"generation,omitempty"` // of the snapshot
-	Taken      time.Time    `json:"taken,omitzero"`       // when the snapshot was
-	// Target is the time to which the archive of a PostgreSQL server was recovered.
+	Generation uint64       `json:"generation,omitempty"` // number of the restored snapshot
+	Taken      time.Time    `json:"taken,omitzero"`       // when the restored snapshot was taken
+	// Target is the point in time to which a PostgreSQL server's WAL archive was recovered.
 	Target time.Time `json:"target,omitzero"`
 	Node   string    `json:"node,omitempty"`
 	At     time.Time `json:"at"`
-	// RestoreSeconds run from the first request to the remote until the service was healthy.
+	// RestoreSeconds is the time from the first request to the remote until the service was healthy.
 	RestoreSeconds float64          `json:"restore_seconds,omitempty"`
 	Verify         []string         `json:"verify,omitempty"`
-	Amounts        map[string]int64 `json:"amounts,omitempty"` // "bytes", "files", "rows.TABLE"
+	Amounts        map[string]int64 `json:"amounts,omitempty"` // sizes of the data, by measure: "bytes", "files" or "rows.TABLE"
 	Notes          []string         `json:"notes,omitempty"`
-	// Stores are the services with data for which the drill counts, first the one that was asked for.
+	// Stores lists the volumes and databases that the drill tested, starting with the requested service.
 	Stores []DrilledStore `json:"stores,omitempty"`
-	// LeftOut are the services of the application that it did not test.
+	// LeftOut lists the application's services that the drill did not test.
 	LeftOut DrillOmissions `json:"left_out,omitempty"`
 }
 
-// DrilledStore is the result of a drill for one service with data.
+// DrilledStore is the result of a restore drill for one volume or database.
 type DrilledStore struct {
 	Service    string       `json:"service"`
 	Verdict    DrillVerdict `json:"verdict"`
-	Generation uint64       `json:"generation,omitempty"` // of the snapshot
-	Taken      time.Time    `json:"taken,omitzero"`       // when the snapshot was
+	Generation uint64       `json:"generation,omitempty"` // number of the restored snapshot
+	Taken      time.Time    `json:"taken,omitzero"`       // when the restored snapshot was taken
 }
 
-// DrillOmission is a service that a drill has left out.
+// DrillOmission is a service that a restore drill did not test, with the reason.
 type DrillOmission struct {
 	Service string `json:"service"`
 	Reason  string `json:"reason"`
 }
 
-// DrillOmissions are sorted by service.
+// DrillOmissions lists the services that a restore drill did not test, sorted by name.
 type DrillOmissions []DrillOmission
 
-// String names all services before the reasons, which may be long; "" if there is none.
+// String lists the untested services first and then the reasons, which may be long. It returns "" for an empty list.
 func (all DrillOmissions) String() string {
 	var names, reasons []string
 	for _, o := range all {
@@ -90,7 +91,7 @@ func (all DrillOmissions) String() string {
 	return fmt.Sprintf("it left out %s (%s)", strings.Join(names, ", "), strings.Join(reasons, "; "))
 }
 
-// String returns the result for people.
+// String describes the drill's result in one human-readable line.
 func (d Drill) String() string {
 	what := fmt.Sprintf("drill of %s from remote %s", d.Service, d.Remote)
 	if !d.Target.IsZero() {
@@ -114,7 +115,7 @@ func (d Drill) String() string {
 // DrillEvent is a line of the answer to POST /v1/drills. The last one has Result or Error.
 type DrillEvent struct {
 	Step   string `json:"step,omitempty"`
-	Done   int64  `json:"done,omitempty"` // bytes of a step that fetches
+	Done   int64  `json:"done,omitempty"` // bytes downloaded so far, in a step that downloads data
 	Total  int64  `json:"total,omitempty"`
 	Result *Drill `json:"result,omitempty"`
 	Error  *Error `json:"error,omitempty"`
@@ -124,16 +125,16 @@ type DrillEvent struct {
 type AcceptedShrink struct {
 	System  string `json:"system"`
 	Service string `json:"service"`
-	Shrink  string `json:"shrink"`           // "": there was none
-	Exempt  string `json:"exempt,omitempty"` // the tables that may shrink, with commas between
+	Shrink  string `json:"shrink"`           // describes the accepted decrease in data; empty if there was none
+	Exempt  string `json:"exempt,omitempty"` // comma-separated tables that may shrink
 }
 
-// Drill runs a drill and streams its steps. Once begun, it goes on without the client.
+// Drill runs a restore drill and streams its steps. Once started, the drill continues even if the client disconnects.
 func (c *Client) Drill(ctx context.Context, req DrillRequest) iter.Seq2[DrillEvent, error] {
 	return stream(ctx, c, http.MethodPost, "/v1/drills", req, func(ev DrillEvent) bool { return ev.Result != nil }, nil)
 }
 
-// AcceptShrink makes what the last drill has counted the measure for later ones.
+// AcceptShrink accepts that a service has less data than before: later restore drills compare with the sizes from the last drill.
 func (c *Client) AcceptShrink(ctx context.Context, req DrillRequest) (AcceptedShrink, error) {
 	return call[AcceptedShrink](ctx, c, stateTimeout, http.MethodPost, "/v1/drills/accept", req)
 }

@@ -45,7 +45,7 @@ type ExecRequest struct {
 	Workdir string   `json:"workdir,omitempty"`
 }
 
-func (r ExecRequest) needsProtocol2() bool { return len(r.Env) > 0 || r.Workdir != "" }
+func (r ExecRequest) needsExecProtocol2() bool { return len(r.Env) > 0 || r.Workdir != "" }
 
 // TerminalSize is the size of the caller's terminal.
 type TerminalSize struct {
@@ -207,7 +207,7 @@ func (c *Client) upgrade(ctx context.Context, path string, body any) (io.ReadWri
 	}
 	req.Header.Set("Connection", "Upgrade")
 	protocol := ExecProtocol
-	if r, ok := body.(interface{ needsProtocol2() bool }); ok && r.needsProtocol2() {
+	if r, ok := body.(interface{ needsExecProtocol2() bool }); ok && r.needsExecProtocol2() {
 		protocol = ExecProtocol2
 	}
 	req.Header.Set("Upgrade", protocol)

@@ -10,7 +10,7 @@ import (
 // stable order. It has no commands, no environments and no values of settings, because these may hold passwords.
 type Graph struct {
 	System     string         `json:"system"`
-	Generation uint64         `json:"generation"` // 0: of a model, or nothing was deployed
+	Generation uint64         `json:"generation"` // 0 for the graph of an undeployed model, or if nothing was deployed
 	Services   []GraphService `json:"services"`
 	Edges      []GraphEdge    `json:"edges"`
 	Nodes      []GraphNode    `json:"nodes"`
@@ -22,31 +22,31 @@ type GraphService struct {
 	Type        string           `json:"type"`
 	Description string           `json:"description,omitempty"`
 	Group       string           `json:"group,omitempty"`    // slashes separate nested groups
-	Managed     bool             `json:"managed,omitempty"`  // it has managed state
-	Obsolete    bool             `json:"obsolete,omitempty"` // it has left the model, and still has instances
+	Managed     bool             `json:"managed,omitempty"`  // the service has data that Isonomia snapshots and moves
+	Obsolete    bool             `json:"obsolete,omitempty"` // the service was removed from the model, but still has instances
 	Attributes  []GraphAttribute `json:"attributes"`
-	Instances   []GraphInstance  `json:"instances"` // of a model: only those whose nodes a pin decides
-	// Label is as in Instance.
+	Instances   []GraphInstance  `json:"instances"` // for an undeployed model, only the instances that are pinned to a node
+	// Label is the service's display name, as in Instance.
 	Label string `json:"label,omitempty"`
-	// ShownType is the Type in the words of a Compose file: container|job|mount. If it is absent, show Type.
+	// ShownType is Type in Compose terms: container|job|mount. If it is absent, show Type.
 	ShownType string `json:"shown_type,omitempty"`
 }
 
-// GraphAttribute is a fact about a service, worded for people.
+// GraphAttribute is a human-readable property of a service.
 type GraphAttribute struct {
 	Name  string `json:"name"`
 	Value string `json:"value"`
 }
 
-// GraphInstance is a service on a node. Row, Phase, Obsolete and Ports are as in Instance; a model has none of them.
+// GraphInstance is a service on one node. Row, Phase, Obsolete and Ports are as in Instance, and are absent for an undeployed model.
 type GraphInstance struct {
-	Node     string         `json:"node"` // name
+	Node     string         `json:"node"` // node name
 	Row      string         `json:"row,omitempty"`
 	Phase    string         `json:"phase,omitempty"`
 	Obsolete bool           `json:"obsolete,omitempty"`
 	Ports    map[string]int `json:"ports,omitempty"`
-	Reasons  []string       `json:"reasons"` // what holds it on this node now
-	// Index is as in Instance.
+	Reasons  []string       `json:"reasons"` // why the instance is placed on this node
+	// Index distinguishes several instances of a service on one node, as in Instance.
 	Index *int `json:"index,omitempty"`
 }
 
@@ -59,7 +59,7 @@ type GraphEdge struct {
 	All     bool     `json:"all,omitempty"`     // From uses all instances of To, not only the nearest
 }
 
-// EdgeKind is the attribute of a model that makes an edge.
+// EdgeKind names the model attribute, such as depends_on, that creates a dependency between two services.
 type EdgeKind string
 
 // Values of EdgeKind.
@@ -78,7 +78,7 @@ type GraphNode struct {
 	Draining bool   `json:"draining,omitempty"`
 }
 
-// Graph describes a deployed system. With consistent, the node asks the leader first.
+// Graph returns the service graph of a deployed system. If consistent is set, the node first catches up with the leader.
 func (c *Client) Graph(ctx context.Context, system string, consistent bool) (Graph, error) {
 	q := url.Values{"system": {system}}
 	if consistent {

@@ -12,29 +12,29 @@ import (
 
 // GenerationDiff is what a generation changed. Its reasons name attributes, and omit their values.
 type GenerationDiff struct {
-	Summary string   `json:"summary"`           // "2 added, 1 moved"; "" if it kept all instances and ingresses
+	Summary string   `json:"summary"`           // such as "2 added, 1 moved"; empty if no instance or ingress changed
 	Changes []Change `json:"changes"`           // start|stop|restart|move
-	Omitted int      `json:"omitted,omitempty"` // further changes: ask for this generation alone
+	Omitted int      `json:"omitted,omitempty"` // number of changes not listed; query this generation alone to get them all
 
 	Ingress []IngressChange `json:"ingress,omitempty"`
 }
 
-// DeployFailure is the instance for which a deployment was rolled back.
+// DeployFailure describes the failed instance that caused a deployment to be rolled back.
 type DeployFailure struct {
 	Service string    `json:"service"`
-	Node    string    `json:"node"`   // name
-	Output  string    `json:"output"` // its last lines
+	Node    string    `json:"node"`   // node name
+	Output  string    `json:"output"` // the last lines of the instance's output
 	At      time.Time `json:"at"`     // when the rollback began: see LogQuery.Until
 }
 
 // HistoryQuery says which generations to describe.
 type HistoryQuery struct {
 	System     string
-	Generation uint64 // 0: all that are kept
+	Generation uint64 // 0 selects all generations in the history
 	Consistent bool
 }
 
-// HistoryWithChanges is History with the Diff and the Failure of each entry.
+// HistoryWithChanges is like History, but also fills in the Diff and Failure of each entry.
 func (c *Client) HistoryWithChanges(ctx context.Context, query HistoryQuery) ([]HistoryEntry, error) {
 	q := url.Values{"system": {query.System}, "changes": {"1"}, "generation": {strconv.FormatUint(query.Generation, 10)}}
 	if query.Consistent {

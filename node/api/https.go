@@ -17,7 +17,7 @@ import (
 func NewHTTPSClient(address, token string, ca []byte) (*Client, error) {
 	u, err := url.Parse(address)
 	if err != nil || u.Scheme != "https" || u.Hostname() == "" || strings.TrimSuffix(address, "/") != "https://"+u.Host {
-		return nil, &Error{Code: CodeUsage, Message: "the URL of a node must be https://HOST:PORT, with nothing else"} // not quoted: it may hold a secret
+		return nil, &Error{Code: CodeUsage, Message: "the URL of a node must be https://HOST:PORT, with nothing else"} // the message omits the URL, which may contain a secret
 	}
 	if !strings.HasPrefix(token, APITokenPrefix) || strings.ContainsAny(token, " \t\r\n") {
 		return nil, &Error{Code: CodeUsage, Message: "an API token is one word that begins with " + APITokenPrefix, Hint: "Create one: isonomia api-token create NAME"}
@@ -29,19 +29,19 @@ func NewHTTPSClient(address, token string, ca []byte) (*Client, error) {
 		}
 	}
 	c := NewClientOver("https://"+u.Host, nil)
-	c.http = &http.Client{Transport: bearer{host: u.Host, token: token, Transport: &http.Transport{ // HTTP/1.1, which exec needs
+	c.http = &http.Client{Transport: bearerTransport{host: u.Host, token: token, Transport: &http.Transport{ // uses HTTP/1.1, which exec sessions need
 		Proxy: http.ProxyFromEnvironment, DialContext: (&net.Dialer{Timeout: queryTimeout}).DialContext, TLSClientConfig: config,
 		TLSHandshakeTimeout: queryTimeout, MaxIdleConnsPerHost: 8, IdleConnTimeout: 30 * time.Second}}}
 	return c, nil
 }
 
-// bearer sends each request to one host, with a token. So a redirect cannot lead the token elsewhere.
-type bearer struct {
+// bearerTransport adds an API token to each request and always sends it to one fixed host, so that a redirect cannot leak the token.
+type bearerTransport struct {
 	*http.Transport
 	host, token string
 }
 
-func (b bearer) RoundTrip(req *http.Request) (*http.Response, error) {
+func (b bearerTransport) RoundTrip(req *http.Request) (*http.Response, error) {
 	req = req.Clone(req.Context())
 	req.URL.Scheme, req.URL.Host, req.Host = "https", b.host, b.host
 	req.Header.Set("Authorization", "Bearer "+b.token)
@@ -56,7 +56,7 @@ func (b bearer) RoundTrip(req *http.Request) (*http.Response, error) {
 	return nil, &Error{Code: CodeUnreachable, Message: fmt.Sprintf("https://%s does not answer: %v", b.host, err), Hint: "The node's agent must run with --https."}
 }
 
-// RoundTrip passes a request to the node, whatever host it names, and returns any answer as it is. It is for proxies.
+// RoundTrip sends a request to the client's node, ignoring the request's host, and returns the response unchanged. It is meant for proxies.
 func (c *Client) RoundTrip(req *http.Request) (*http.Response, error) {
 	req = req.Clone(req.Context())
 	req.URL.Scheme, req.URL.Host, req.Host = "http", "isonomia", ""

@@ -11,45 +11,45 @@ import (
 // imageTimeout leaves the node time to fetch an image from other nodes.
 const imageTimeout = 15 * time.Minute
 
-// ImageRequest is the body of POST /v1/objects/image. It asks what the cluster has of a service's container image.
+// ImageRequest is the body of POST /v1/objects/image. It asks which parts of a service's container image the cluster already has.
 type ImageRequest struct {
 	System    string       `json:"system"`
 	Service   string       `json:"service"`
 	Platform  string       `json:"platform"`            // as in "linux/amd64"
 	Reference string       `json:"reference,omitempty"` // the image's name in a registry
 	Layers    []ImageLayer `json:"layers,omitempty"`
-	// Tree asks for one of the system's packages as ImageReply.Deployed, in place of Reference.
+	// Tree is the id of a package of the system to return as ImageReply.Deployed. Set it instead of Reference.
 	Tree string `json:"tree,omitempty"`
 }
 
 // ImageLayer is a layer of an image.
 type ImageLayer struct {
 	Digest string `json:"digest"`
-	Tree   string `json:"tree,omitempty"` // in a request: the id that the client remembers, if any
-	Size   int64  `json:"size,omitempty"` // bytes in that tree
+	Tree   string `json:"tree,omitempty"` // in a request, the layer's id in the cluster's store, if the client remembers one
+	Size   int64  `json:"size,omitempty"` // size in bytes of the layer's files
 }
 
-// ImageReply is what the cluster has of an image.
+// ImageReply says which parts of a container image the cluster already has, and which container features its nodes support.
 type ImageReply struct {
 	Layered  bool           `json:"layered"`            // all nodes can run images with layers
-	Flat     string         `json:"flat,omitempty"`     // the service's present package, if that is an image without layers
-	Deployed *DeployedImage `json:"deployed,omitempty"` // what was last deployed under the reference
-	Layers   []ImageLayer   `json:"layers,omitempty"`   // those of the request that need not be sent
-	// Translation says how a Compose file is to be translated for the system: "current", or "first" if it was deployed so. It is
-	// absent until all nodes support the current one.
+	Flat     string         `json:"flat,omitempty"`     // id of the service's current package, if that is an image without layers
+	Deployed *DeployedImage `json:"deployed,omitempty"` // the image that was last deployed under the requested reference
+	Layers   []ImageLayer   `json:"layers,omitempty"`   // the requested layers that the cluster has, and that need not be uploaded
+	// Translation selects the rules for translating the system's Compose file: "current", or "first" if the system was deployed with those. It is
+	// absent until all nodes support the current rules.
 	Translation string `json:"translation,omitempty"`
-	// SecondCopy says that the data of a Compose file get a second copy by default: the system is new, or has had that from its start.
+	// SecondCopy is set if the project's data is snapshotted to a second node by default: the system is new, or has always had that default.
 	SecondCopy bool `json:"second_copy,omitempty"`
-	// KeepsProjects says that all nodes support PlanRequest.Project and the fields that follow it.
+	// KeepsProjects is set if all nodes support PlanRequest.Project and the fields after it.
 	KeepsProjects bool `json:"keeps_projects,omitempty"`
 	// Sidecars says that all nodes support shared networks, devices, and the attributes writable, create_paths and start_if_unready.
 	// Traefik's labels then become the ingress of a new project.
 	Sidecars bool `json:"sidecars,omitempty"`
-	// Nodes says what each node allows containers. It is absent without Sidecars.
+	// Nodes lists the permissions that each node grants to containers. It is absent unless Sidecars is set.
 	Nodes []ContainerRights `json:"nodes,omitempty"`
 }
 
-// ContainerRights is what the configuration of one node allows containers.
+// ContainerRights lists the devices and privileges that one node's configuration grants to containers.
 type ContainerRights struct {
 	Node        string   `json:"node"`
 	Devices     []string `json:"devices,omitempty"`
@@ -63,34 +63,34 @@ const (
 	CurrentTranslation = "current"
 )
 
-// ComposeModelFile has the model that was made of a Compose file. Unless that was by the first translation, it begins with
-// TranslationMark.
+// ComposeModelFile is the name of the HCL model translated from a Compose file. It begins with TranslationMark, unless the first translation rules
+// were used.
 const (
 	ComposeModelFile = "compose.hcl"
 	TranslationMark  = "# translation 2"
 )
 
-// SecondCopyMark is a line of that file if ImageReply.SecondCopy held. It is there even if the project has no data yet.
+// SecondCopyMark is a comment line in ComposeModelFile that records that ImageReply.SecondCopy was set, even if the project has no data yet.
 const SecondCopyMark = "# data get a second copy by default"
 
-// DeployedImage is the package of an image in a kept generation.
+// DeployedImage is the stored package of a container image that a generation in the history uses.
 type DeployedImage struct {
 	System string          `json:"system"`
 	Tree   string          `json:"tree"`
-	Config json.RawMessage `json:"config"` // its image.json
+	Config json.RawMessage `json:"config"` // contents of the package's image.json
 }
 
-// FindImage asks what the cluster has of an image.
+// FindImage asks which parts of a container image the cluster already has.
 func (c *Client) FindImage(ctx context.Context, req ImageRequest) (ImageReply, error) {
 	c.uploading.Store(true)
 	return call[ImageReply](ctx, c, imageTimeout, http.MethodPost, "/v1/objects/image", req)
 }
 
-// ImageVersion tells people which container image a package is.
+// ImageVersion tells users which container image a package came from.
 type ImageVersion struct {
-	Name    string    `json:"name,omitempty"`    // in its registry; absent for a built image or an archive
-	Digest  string    `json:"digest,omitempty"`  // of its manifest
-	Version string    `json:"version,omitempty"` // of its program, if the image declares that
+	Name    string    `json:"name,omitempty"`    // the image's name in its registry; absent for a built image or an archive
+	Digest  string    `json:"digest,omitempty"`  // digest of the image manifest
+	Version string    `json:"version,omitempty"` // version of the program in the image, if the image declares one
 	Created time.Time `json:"created,omitzero"`
 }
 
@@ -99,14 +99,14 @@ type ServiceImage struct {
 	ImageVersion
 	Service  string `json:"service"`
 	Platform string `json:"platform"` // as in "linux/amd64"
-	Package  string `json:"package"`  // its id in the cluster
-	// Update is what the registry has. It is absent unless the registry was asked.
+	Package  string `json:"package"`  // id of the image's package in the cluster
+	// Update describes newer images in the registry. It is absent unless the registry was queried.
 	Update *ImageUpdate `json:"update,omitempty"`
 }
 
 // ImageUpdate is a registry's answer about a deployed image.
 type ImageUpdate struct {
-	// Moved is the image that the same tag names now. It is absent if that is the deployed one.
+	// Moved is the image that the deployed tag now points to. It is absent if the tag still points to the deployed image.
 	Moved *ImageVersion `json:"moved,omitempty"`
 	// NewerTags has up to two tags with higher versions: the highest in the same series, and the highest of all.
 	NewerTags []string `json:"newer_tags,omitempty"`
@@ -119,7 +119,7 @@ type CheckImagesRequest struct {
 	System string `json:"system"`
 }
 
-// Images lists the images of a system's services. It asks no registry.
+// Images lists the images of a system's services, without contacting any registry.
 func (c *Client) Images(ctx context.Context, system string) ([]ServiceImage, error) {
 	return call[[]ServiceImage](ctx, c, queryTimeout, http.MethodGet, "/v1/images?"+url.Values{"system": {system}}.Encode(), nil)
 }

@@ -5,7 +5,7 @@ import (
 	"fmt"
 )
 
-// InstanceLabel names an instance among those of its node: "web", or with an index "web[2]".
+// InstanceLabel returns an instance's display name on its node: "web", or "web[2]" if it has an index.
 func InstanceLabel(service string, index *int) string {
 	if index == nil {
 		return service
@@ -13,7 +13,7 @@ func InstanceLabel(service string, index *int) string {
 	return fmt.Sprintf("%s[%d]", service, *index)
 }
 
-// CompareIndexes orders values of Instance.Index. An absent one counts as 0.
+// CompareIndexes compares two values of Instance.Index. A nil index counts as 0.
 func CompareIndexes(a, b *int) int {
 	var zero int
 	return cmp.Compare(*cmp.Or(a, &zero), *cmp.Or(b, &zero))

@@ -8,24 +8,24 @@ import (
 	"time"
 )
 
-// Ingress is an ingress block that is in force.
+// Ingress describes a deployed ingress, which publishes services under host names.
 type Ingress struct {
 	System       string        `json:"system"`
-	Hosts        []string      `json:"hosts"`        // in ASCII; the first one names the ingress
+	Hosts        []string      `json:"hosts"`        // host names in ASCII; the first is the name of the ingress
 	URLs         []string      `json:"urls"`         // one for each host
 	TLS          string        `json:"tls"`          // auto|local|own|off
 	Certificates []Certificate `json:"certificates"` // one for each host; none without TLS
 	Maintenance  bool          `json:"maintenance"`
-	Paths        []IngressPath `json:"paths"` // in the order of their prefixes
-	Nodes        []IngressNode `json:"nodes"` // that should serve it
-	// Plain has the hosts that were served by plain HTTP, and stay so until they have a certificate.
+	Paths        []IngressPath `json:"paths"` // sorted by prefix
+	Nodes        []IngressNode `json:"nodes"` // the nodes that should serve the ingress
+	// Plain lists the hosts that have switched to HTTPS, but are still served by plain HTTP until their first certificate arrives.
 	Plain []string `json:"plain,omitempty"`
-	// Losses has a sentence for each host whose visitors arrive at nodes that cannot serve it.
+	// Losses has one message for each host name whose DNS records send clients to nodes that cannot serve it.
 	Losses []string `json:"losses,omitempty"`
 
 	Floating []Address     `json:"floating,omitempty"`
-	Records  []HostRecords `json:"records,omitempty"` // one for each host, if the cluster keeps them
-	// Faults has a sentence for each problem of Floating and Records.
+	Records  []HostRecords `json:"records,omitempty"` // one entry for each host, if the cluster manages its DNS records
+	// Faults has one message for each problem with Floating or Records.
 	Faults []string `json:"faults,omitempty"`
 }
 
@@ -36,27 +36,27 @@ type IngressPath struct {
 	Backends       []IngressBackend `json:"backends"`
 	Protocol       string           `json:"protocol"` // http|h2c|https
 	Redirect       string           `json:"redirect,omitempty"`
-	Allow          []string         `json:"allow,omitempty"` // networks of clients; none = all
-	Users          []string         `json:"users,omitempty"` // of basic authentication
+	Allow          []string         `json:"allow,omitempty"` // client networks that may connect; empty means all
+	Users          []string         `json:"users,omitempty"` // user names for basic authentication
 	MaxBody        int64            `json:"max_body,omitempty"`
-	Exact          bool             `json:"exact,omitempty"`        // the prefix is the whole path
-	Files          string           `json:"files,omitempty"`        // PACKAGE/PATH; that package is the backend
-	Upstream       string           `json:"upstream,omitempty"`     // HOST:PORT of a server outside the system, in place of backends
-	ForwardAuth    string           `json:"forward_auth,omitempty"` // the service or the upstream that admits requests
+	Exact          bool             `json:"exact,omitempty"`        // the prefix must match the whole path
+	Files          string           `json:"files,omitempty"`        // PACKAGE/PATH of the static files that are served
+	Upstream       string           `json:"upstream,omitempty"`     // HOST:PORT of an external server that is used instead of backends
+	ForwardAuth    string           `json:"forward_auth,omitempty"` // the service or external server that authenticates requests
 	Affinity       string           `json:"affinity,omitempty"`     // cookie|address
 	Compress       bool             `json:"compress,omitempty"`
 	BufferRequests int64            `json:"buffer_requests,omitempty"` // bytes
 	BufferUploads  bool             `json:"buffer_uploads,omitempty"`
-	MaxRequests    int              `json:"max_requests,omitempty"` // in progress at one instance
+	MaxRequests    int              `json:"max_requests,omitempty"` // limit of concurrent requests per instance
 }
 
-// IngressBackend is a service that gets requests.
+// IngressBackend is a service to which an ingress forwards requests.
 type IngressBackend struct {
 	Service   string   `json:"service"`
 	Port      string   `json:"port"`
-	Share     float64  `json:"share"`     // of the path's requests, up to 1
-	Upstreams []string `json:"upstreams"` // names of the nodes where it is active or asleep
-	// ContainerPort is as in Reservation.
+	Share     float64  `json:"share"`     // fraction of the path's requests, from 0 to 1
+	Upstreams []string `json:"upstreams"` // names of the nodes on which the service is active or sleeping
+	// ContainerPort is the port number inside the container, as in Reservation.
 	ContainerPort int `json:"container_port,omitempty"`
 }
 
@@ -64,12 +64,12 @@ type IngressBackend struct {
 type IngressNode struct {
 	Name  string `json:"name"`
 	Host  string `json:"host"`
-	Fault string `json:"fault,omitempty"` // why it cannot serve, or why that is unknown
-	// Unbound says that the node has answered, and that Fault is about its ports or routes.
+	Fault string `json:"fault,omitempty"` // why the node cannot serve the ingress, or why its status is unknown
+	// Unbound is set if the node answered, and Fault concerns its listening ports or routes.
 	Unbound bool `json:"unbound,omitempty"`
 }
 
-// IngressChange is what a plan or a generation does with an ingress.
+// IngressChange describes how a plan or a generation changes one ingress.
 type IngressChange struct {
 	Action  string   `json:"action"` // add|change|remove
 	Host    string   `json:"host"`
@@ -79,16 +79,16 @@ type IngressChange struct {
 // MaintenanceRequest is the body of POST /v1/ingress/maintenance.
 type MaintenanceRequest struct {
 	System string   `json:"system"`
-	Hosts  []string `json:"hosts,omitempty"` // a host stands for its whole ingress; none = all of the system
+	Hosts  []string `json:"hosts,omitempty"` // each host name selects its whole ingress; empty selects all ingresses of the system
 	On     bool     `json:"on"`
 }
 
-// AccessEntry is a request that an ingress has answered. Clients choose several of its texts.
+// AccessEntry is one request in the ingress's access log. Several of its strings come from the client, and are untrusted.
 type AccessEntry struct {
-	At            time.Time `json:"at"` // when it arrived
+	At            time.Time `json:"at"` // when the request arrived
 	Seconds       float64   `json:"seconds"`
-	Node          string    `json:"node"` // name of the node that the client asked
-	ID            string    `json:"id"`   // its X-Request-Id
+	Node          string    `json:"node"` // name of the node that received the request
+	ID            string    `json:"id"`   // the request's X-Request-Id
 	Client        string    `json:"client"`
 	User          string    `json:"user,omitempty"`
 	Protocol      string    `json:"protocol"`
@@ -97,45 +97,45 @@ type AccessEntry struct {
 	Host          string    `json:"host"`
 	Path          string    `json:"path"` // without the query
 	Status        int       `json:"status"`
-	RequestBytes  int64     `json:"request_bytes"`  // of the body
-	ResponseBytes int64     `json:"response_bytes"` // of the body
+	RequestBytes  int64     `json:"request_bytes"`  // size of the request body
+	ResponseBytes int64     `json:"response_bytes"` // size of the response body
 	UserAgent     string    `json:"user_agent,omitempty"`
-	System        string    `json:"system,omitempty"` // "" for an unknown host
-	Site          string    `json:"site,omitempty"`   // the host as the model has it
+	System        string    `json:"system,omitempty"` // empty if no system has the requested host
+	Site          string    `json:"site,omitempty"`   // the host name as written in the model
 	Service       string    `json:"service,omitempty"`
 	Upstream      string    `json:"upstream,omitempty"` // name of the service's node
 	Retries       int       `json:"retries,omitempty"`
-	Failure       string    `json:"failure,omitempty"` // why the ingress refused it, or why the response is incomplete
-	// WaitSeconds is how long the service took to begin its response, without the time in which the client sent.
+	Failure       string    `json:"failure,omitempty"` // why the ingress refused the request, or why the response is incomplete
+	// WaitSeconds is how long the service took to begin its response, excluding the time that the client spent sending the request.
 	WaitSeconds float64 `json:"wait_seconds,omitempty"`
 }
 
 // AccessLog is the answer to GET /v1/ingress/log.
 type AccessLog struct {
-	Entries   []AccessEntry     `json:"entries"`             // in the order in which they ended
-	Truncated bool              `json:"truncated,omitempty"` // earlier entries may match too
-	Cursor    string            `json:"cursor"`              // send it as after, to get only newer entries
-	Missing   map[string]string `json:"missing,omitempty"`   // why the entries of nodes are missing, by name
+	Entries   []AccessEntry     `json:"entries"`             // in the order in which the requests ended
+	Truncated bool              `json:"truncated,omitempty"` // older matching entries may have been left out
+	Cursor    string            `json:"cursor"`              // pass it as the parameter "after" to get only newer entries
+	Missing   map[string]string `json:"missing,omitempty"`   // by node name, why that node's entries are missing
 }
 
 // AccessLogQuery selects entries of the access log.
 type AccessLogQuery struct {
 	System              string
-	All                 bool // of all systems, and of unknown hosts
+	All                 bool // include all systems, and requests for unknown hosts
 	Host, Service, Node string
 	MinStatus           int
 	Since               time.Time
-	Tail                int           // negative: as many as one answer holds
+	Tail                int           // number of newest entries; if negative, as many as fit in one response
 	After               string        // an AccessLog's Cursor
-	SlowerThan          time.Duration // by WaitSeconds
+	SlowerThan          time.Duration // minimum AccessEntry.WaitSeconds
 }
 
-// Ingresses returns the ingresses of a system, or with "" of all that the caller may see.
+// Ingresses returns the ingresses of a system, or of all systems that the caller may see if system is "".
 func (c *Client) Ingresses(ctx context.Context, system string) ([]Ingress, error) {
 	return call[[]Ingress](ctx, c, queryTimeout, http.MethodGet, "/v1/ingress?"+url.Values{"system": {system}}.Encode(), nil)
 }
 
-// SetMaintenance switches maintenance pages, and returns the system's ingresses.
+// SetMaintenance switches maintenance pages on or off, and returns the system's ingresses.
 func (c *Client) SetMaintenance(ctx context.Context, req MaintenanceRequest) ([]Ingress, error) {
 	return call[[]Ingress](ctx, c, changeTimeout, http.MethodPost, "/v1/ingress/maintenance", req)
 }

@@ -8,20 +8,20 @@ import (
 
 // UpgradeKeeperRequest is the body of POST /v1/upgrade-keeper.
 type UpgradeKeeperRequest struct {
-	Node string `json:"node"` // name
+	Node string `json:"node"` // node name
 }
 
 // KeeperUpgrade is the answer to an UpgradeKeeperRequest.
 type KeeperUpgrade struct {
 	Node     string `json:"node"`
-	Replaced bool   `json:"replaced"` // false: there was no need, and nothing was restarted
+	Replaced bool   `json:"replaced"` // false if the keeper was up to date, so nothing was restarted
 }
 
-// upgradeKeeperTimeout leaves room for the longest grace time that a model may give.
+// upgradeKeeperTimeout allows for the longest shutdown grace period that a model may give a service.
 const upgradeKeeperTimeout = 2 * time.Hour
 
-// UpgradeKeeper replaces the keeper of one of Status.OldKeepers, which restarts the processes of that node. It returns
-// when they run again. The node finishes the work even if ctx ends.
+// UpgradeKeeper replaces the outdated keeper (process supervisor) of a node in Status.OldKeepers, which restarts the node's processes. It returns
+// when they run again. The node finishes the upgrade even if ctx is cancelled.
 func (c *Client) UpgradeKeeper(ctx context.Context, req UpgradeKeeperRequest) (KeeperUpgrade, error) {
 	return call[KeeperUpgrade](ctx, c, upgradeKeeperTimeout, http.MethodPost, "/v1/upgrade-keeper", req)
 }

@@ -11,16 +11,16 @@ import (
 // Model is the answer to GET /v1/model: the files of a deployment, as they were sent.
 type Model struct {
 	System     string            `json:"system"`
-	Generation uint64            `json:"generation"` // the newest with this deployment's model
+	Generation uint64            `json:"generation"` // the newest generation that uses this deployment's model
 	At         time.Time         `json:"at"`
 	By         string            `json:"by"`
 	Files      map[string][]byte `json:"files"`
-	// Scaled and Undeployed are what people have changed beside the files: numbers of instances, and services that were taken out.
+	// Scaled and Undeployed are the changes made by command rather than in the files: instance counts, and undeployed services.
 	Scaled     map[string]int `json:"scaled,omitempty"`
 	Undeployed []string       `json:"undeployed,omitempty"`
 }
 
-// Model returns the model of a generation; for 0, that of the newest deployment that has succeeded.
+// Model returns the model files of a generation. Generation 0 selects the newest successful deployment.
 func (c *Client) Model(ctx context.Context, system string, generation uint64) (Model, error) {
 	query := url.Values{"system": {system}, "generation": {strconv.FormatUint(generation, 10)}}
 	return call[Model](ctx, c, queryTimeout, http.MethodGet, "/v1/model?"+query.Encode(), nil)

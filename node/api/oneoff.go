@@ -8,13 +8,13 @@ import (
 // OneOffRequest is the body of POST /v1/run and of POST /v1/run/plan.
 type OneOffRequest struct {
 	ExecRequest
-	NoEntrypoint bool `json:"no_entrypoint,omitempty"` // the command is not passed to the image's entry point
+	NoEntrypoint bool `json:"no_entrypoint,omitempty"` // run the command directly, bypassing the image's entry point
 }
 
 // OneOffPlan is the answer to POST /v1/run/plan.
 type OneOffPlan struct {
-	Job  bool   `json:"job"`            // the service is a job, which a deployment of the kind "run" starts
-	Node string `json:"node,omitempty"` // where the command would run otherwise
+	Job  bool   `json:"job"`            // the service is a job, which must be started by a deployment of kind "run"
+	Node string `json:"node,omitempty"` // the node on which the command would run, unless the service is a job
 }
 
 // PlanOneOff tells where RunOneOff would run a command.
@@ -22,7 +22,7 @@ func (c *Client) PlanOneOff(ctx context.Context, req OneOffRequest) (OneOffPlan,
 	return call[OneOffPlan](ctx, c, queryTimeout, http.MethodPost, "/v1/run/plan", req)
 }
 
-// RunOneOff is Exec in a fresh instance of the service, which ends with the command.
+// RunOneOff is like Exec, but runs the command in a temporary instance of the service, which is removed when the command exits.
 func (c *Client) RunOneOff(ctx context.Context, req OneOffRequest, s ExecStreams) (code int, err error) {
 	return c.session(ctx, "/v1/run", req, s)
 }

@@ -5,9 +5,9 @@ import (
 	"slices"
 )
 
-// A request that gives up data may carry the plan that a person has agreed to. It then does no more than that.
+// A request that deletes data may include the plan that the user has confirmed. The server then deletes nothing beyond that plan.
 
-// Allows reports whether the plan has named files. A nil plan allows all.
+// Allows reports whether the confirmed garbage collection plan covers deleting the data c. A nil plan allows everything.
 func (plan *GC) Allows(c CollectedState) bool {
 	return plan == nil || slices.ContainsFunc(plan.States, func(shown CollectedState) bool {
 		samePlace := shown.Service == c.Service && shown.Container == c.Container && shown.Node == c.Node
@@ -16,8 +16,8 @@ func (plan *GC) Allows(c CollectedState) bool {
 	})
 }
 
-// AllowsSnapshot reports whether the plan has named a snapshot. Of one that the run itself has taken on a node, it must have
-// said that none is kept.
+// AllowsSnapshot reports whether the confirmed plan covers deleting a snapshot. For a snapshot that this same run took on the node justTakenOn, the
+// plan must have said that no snapshot is kept.
 func (plan *GC) AllowsSnapshot(x DroppedSnapshot, justTakenOn string) bool {
 	if plan == nil {
 		return true
@@ -31,7 +31,7 @@ func (plan *GC) AllowsSnapshot(x DroppedSnapshot, justTakenOn string) bool {
 	return slices.ContainsFunc(plan.Snapshots, isNamed) || slices.ContainsFunc(plan.States, keepsNone)
 }
 
-// Beyond says what a removal would give up that its plan did not name; "" if nothing, or if the plan is nil.
+// Beyond describes the data that a node removal would lose in addition to what plan listed. It returns "" if there is none, or plan is nil.
 func (r Removal) Beyond(plan *Removal) string {
 	if plan == nil {
 		return ""
@@ -62,13 +62,13 @@ func (s RemovedState) isNoWorseThan(shown RemovedState) bool {
 	return sameService && RestoreSource{s.Generation, s.Promotion}.IsNoWorseThan(&RestoreSource{shown.Generation, shown.Promotion})
 }
 
-// RestoreSource is the snapshot or the replica from which a service goes on.
+// RestoreSource is the snapshot or replica from which a service resumes after a restore or failover.
 type RestoreSource struct {
 	Generation uint64     `json:"generation,omitempty"`
 	Promotion  *Promotion `json:"promotion,omitempty"`
 }
 
-// IsNoWorseThan reports whether the source has all that the planned one has. Any is as good as nil.
+// IsNoWorseThan reports whether resuming from s loses no more data than resuming from planned. It is always true if planned is nil.
 func (s RestoreSource) IsNoWorseThan(planned *RestoreSource) bool {
 	switch {
 	case planned == nil:

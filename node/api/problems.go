@@ -10,13 +10,13 @@ import (
 type Problem struct {
 	Code     string    `json:"code"`
 	Severity string    `json:"severity"`         // one of the Severity constants
-	System   string    `json:"system,omitempty"` // absent if it concerns the cluster
+	System   string    `json:"system,omitempty"` // absent if the problem concerns the whole cluster
 	Service  string    `json:"service,omitempty"`
-	Node     string    `json:"node,omitempty"` // name
+	Node     string    `json:"node,omitempty"` // node name
 	Since    time.Time `json:"since,omitzero"` // absent if unknown
 	Message  string    `json:"message"`
-	Hint     string    `json:"hint,omitempty"` // a command that can be pasted
-	// Cause is the problem from which this one follows; absent if none is known. A cause has no cause itself.
+	Hint     string    `json:"hint,omitempty"` // a command that may fix the problem, ready to paste
+	// Cause is the root problem that caused this one, if one is known. A root problem never has a Cause of its own.
 	Cause *Problem `json:"cause,omitempty"`
 }
 
@@ -27,13 +27,13 @@ const (
 	SeverityInfo     = "info"
 )
 
-// OutageRemedy says what brings back services that wait for nodes that are down.
+// OutageRemedy says how to bring back services that are unavailable because their nodes are down.
 type OutageRemedy struct {
 	Action   RemedyAction `json:"action"`
-	Services []string     `json:"services"` // for a take-over: send a restore with take_over for each
+	Services []string     `json:"services"` // for the action take_over, send a restore request with take_over for each of these services
 	Nodes    []string     `json:"nodes"`    // names of the nodes that are down
 	Message  string       `json:"message"`
-	Hint     string       `json:"hint,omitempty"` // a command that can be pasted
+	Hint     string       `json:"hint,omitempty"` // a command that carries out the remedy, ready to paste
 }
 
 // RemedyAction is the kind of an OutageRemedy.
@@ -41,9 +41,9 @@ type RemedyAction string
 
 // Actions of an OutageRemedy.
 const (
-	RemedyTakeOver  RemedyAction = "take_over"  // a person lets the services continue from a copy
-	RemedyWait      RemedyAction = "wait"       // the cluster takes the services over by itself
-	RemedyRestore   RemedyAction = "restore"    // a copy exists, but a take-over uses it only if a person names it
+	RemedyTakeOver  RemedyAction = "take_over"  // a user must fail the services over to a copy of their data
+	RemedyWait      RemedyAction = "wait"       // the cluster will fail the services over automatically
+	RemedyRestore   RemedyAction = "restore"    // a copy exists, but is used only if a user restores it explicitly
 	RemedyStartNode RemedyAction = "start_node" // no other node has the data, or can run the services
 )
 
@@ -52,16 +52,16 @@ type Overview struct {
 	Cluster  string    `json:"cluster"`
 	Leader   string    `json:"leader"`
 	Stale    bool      `json:"stale"`
-	AsOf     time.Time `json:"as_of,omitzero"` // as in Status
+	AsOf     time.Time `json:"as_of,omitzero"` // see Status
 	Systems  []Status  `json:"systems"`
-	Problems []Problem `json:"problems"` // of the cluster and of these systems
-	// Unanswered is as in Status.
+	Problems []Problem `json:"problems"` // problems of the cluster and of the listed systems
+	// Unanswered names the nodes that did not answer, as in Status.
 	Unanswered []string `json:"unanswered,omitempty"`
 
 	Condition Condition `json:"condition"`
 }
 
-// Quorum says whether the cluster could still decide after the failures of a WhatIfRequest.
+// Quorum says whether the cluster would keep its Raft quorum after the failures in a WhatIfRequest.
 type Quorum struct {
 	Voters  int    `json:"voters"`
 	Up      int    `json:"up"`
@@ -69,10 +69,10 @@ type Quorum struct {
 	Message string `json:"message"`
 }
 
-// StaleHeader marks the answer to a query of a node that knows no leader. Its value is Status.AsOf in RFC 3339.
+// StaleHeader is set on a query response if the node knows no leader, so its data may be outdated. Its value is Status.AsOf in RFC 3339.
 const StaleHeader = "Isonomia-Stale"
 
-// Overview shows all systems. A consistent read asks the leader first; the other kind answers without a quorum.
+// Overview returns the status of all systems. A consistent read first catches up with the leader; any other read works without a quorum.
 func (c *Client) Overview(ctx context.Context, consistent bool) (Overview, error) {
 	path := "/v1/systems"
 	if consistent {
@@ -88,7 +88,7 @@ func (c *Client) Overview(ctx context.Context, consistent bool) (Overview, error
 	return all.Assessed(), nil
 }
 
-// Stale reports whether the client's latest answer had a StaleHeader, and returns its time, which may be zero.
+// Stale reports whether the last response was marked as possibly outdated (StaleHeader), and returns the time of its data, which may be zero.
 func (c *Client) Stale() (asOf time.Time, stale bool) {
 	header, _ := c.stale.Load().(string)
 	asOf, err := time.Parse(time.RFC3339, header)

@@ -8,16 +8,16 @@ import (
 	"strconv"
 )
 
-// Bounds of a profile of kind cpu, in seconds.
+// Default and maximum duration of a CPU profile, in seconds.
 const (
 	DefaultProfileSeconds = 10
 	MaxProfileSeconds     = 300
 )
 
-// ProfileKinds returns the kinds of GET /v1/profile.
+// ProfileKinds returns the kinds of profile that GET /v1/profile accepts.
 func ProfileKinds() []string { return []string{"cpu", "heap", "allocs", "goroutine"} }
 
-// Profile returns a profile of a node's agent in the format of pprof. An empty node is the one that answers. Only the kind cpu takes seconds.
+// Profile returns a pprof profile of a node's agent. An empty node means the node that answers. seconds applies only to the kind cpu.
 func (c *Client) Profile(ctx context.Context, node, kind string, seconds int) ([]byte, error) {
 	ctx, cancel := c.limit(ctx, noTimeout)
 	defer cancel()

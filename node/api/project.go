@@ -11,24 +11,24 @@ import (
 type Project struct {
 	// Files has the text of the YAML files, by their paths relative to the project's directory.
 	Files map[string]string `json:"files"`
-	// Main names the files that are merged, in order. The others are included or extended.
+	// Main names the top-level Compose files, in merge order. The other files are reached through include or extends.
 	Main []string `json:"main"`
-	// Inputs has what else the command line needs to translate the files again, such as the values of their variables. The
-	// cluster reads only the names in it, for an outline.
+	// Inputs has the other data that the CLI needs to translate the files again, such as the values of variables. The cluster reads only the names in
+	// it, for Outline.
 	Inputs json.RawMessage `json:"inputs,omitempty"`
 }
 
 // ProjectRequest is the body of POST /v1/project.
 type ProjectRequest struct {
 	System string `json:"system"`
-	// Generation chooses a deployment. 0 means the one that runs or is under way, or the last one before the system was taken down.
+	// Generation selects a deployment. 0 selects the current deployment, even if unfinished, or the last one before the system was taken down.
 	Generation uint64 `json:"generation,omitempty"`
 }
 
 // DeployedProject is the answer to POST /v1/project.
 type DeployedProject struct {
 	System     string    `json:"system"`
-	Generation uint64    `json:"generation"` // the newest with this deployment's model
+	Generation uint64    `json:"generation"` // the newest generation that uses this deployment's model
 	At         time.Time `json:"at"`
 	By         string    `json:"by"`
 	// Project is absent if an earlier release made the deployment, or if the managers' keys were lost since.
@@ -36,10 +36,10 @@ type DeployedProject struct {
 	// Model is the HCL text that the project was translated to, and Packages has the ids of its packages.
 	Model    string            `json:"model"`
 	Packages map[string]string `json:"packages,omitempty"`
-	// Undeployed names the services of the model that were taken out. Down says that the whole system was.
+	// Undeployed names the model's services that were undeployed. Down is set if the whole system was undeployed.
 	Undeployed []string `json:"undeployed,omitempty"`
 	Down       bool     `json:"down,omitempty"`
-	// Labels says what the Compose files of all kept generations call each volume and mount, by its service in the model.
+	// Labels maps the model's service name of each volume and mount to its name in the Compose files, for all generations in the history.
 	Labels map[string]string `json:"labels,omitempty"`
 }
 
@@ -54,21 +54,21 @@ func (c *Client) ProjectOutline(ctx context.Context, req ProjectRequest) (Deploy
 	return call[DeployedProject](ctx, c, changeTimeout, http.MethodPost, "/v1/project/outline", req)
 }
 
-// omitted decodes any JSON value, and encodes as the empty string.
-type omitted struct{}
+// redactedValue decodes any JSON value, and encodes as the empty string.
+type redactedValue struct{}
 
-func (*omitted) UnmarshalJSON([]byte) error  { return nil }
-func (omitted) MarshalJSON() ([]byte, error) { return []byte(`""`), nil }
+func (*redactedValue) UnmarshalJSON([]byte) error  { return nil }
+func (redactedValue) MarshalJSON() ([]byte, error) { return []byte(`""`), nil }
 
-// inputsOutline lists the parts of Project.Inputs that only name things. Every other part may contain a password.
+// inputsOutline lists the parts of Project.Inputs that contain only names. Every other part may contain a password.
 type inputsOutline struct {
-	Name     string             `json:"name"`
-	Shell    map[string]omitted `json:"shell"`
+	Name     string                   `json:"name"`
+	Shell    map[string]redactedValue `json:"shell"`
 	EnvFiles []struct {
-		Path    string             `json:"path"`
-		Use     string             `json:"use"`
-		Service string             `json:"service"`
-		Values  map[string]omitted `json:"values"`
+		Path    string                   `json:"path"`
+		Use     string                   `json:"use"`
+		Service string                   `json:"service"`
+		Values  map[string]redactedValue `json:"values"`
 	} `json:"env_files"`
 	Paths map[string]struct {
 		Kind string `json:"kind"`
@@ -76,7 +76,7 @@ type inputsOutline struct {
 	Builds    map[string]string `json:"builds"`
 	Unapplied []string          `json:"unapplied"`
 	Warnings  []string          `json:"warnings"`
-	Tracked   json.RawMessage   `json:"tracked,omitempty"` // only short hashes
+	Tracked   json.RawMessage   `json:"tracked,omitempty"` // contains only short hashes
 }
 
 // Outline returns the names of the project's files and variables, without their texts and values. It returns nil for nil.
@@ -87,7 +87,7 @@ func (p *Project) Outline() *Project {
 	outline := &Project{Files: map[string]string{}, Main: p.Main}
 	var inputs inputsOutline
 	if json.Unmarshal(p.Inputs, &inputs) == nil {
-		outline.Inputs, _ = json.Marshal(inputs) // plain data always encodes
+		outline.Inputs, _ = json.Marshal(inputs) // cannot fail for plain structs
 	}
 	return outline
 }
@@ -95,14 +95,14 @@ func (p *Project) Outline() *Project {
 // CompareRequest is the body of POST /v1/deploy/compare.
 type CompareRequest struct {
 	System  string            `json:"system"`
-	Secrets map[string][]byte `json:"secrets,omitempty"` // values by name
+	Secrets map[string][]byte `json:"secrets,omitempty"` // secret values, by secret name
 	Project *Project          `json:"project,omitempty"`
 }
 
 // Differences is the answer to POST /v1/deploy/compare.
 type Differences struct {
-	Secrets []string `json:"secrets,omitempty"` // that are not set, or have another value
-	Project bool     `json:"project,omitempty"` // the request has a project, and the stored project is another one
+	Secrets []string `json:"secrets,omitempty"` // names of the secrets that are unset, or have a different stored value
+	Project bool     `json:"project,omitempty"` // the request's project differs from the stored project
 }
 
 // Compare tells which of a deployment's values differ from the stored ones. The error has CodeNotFound if the node is of an

@@ -14,12 +14,12 @@ const LatestBackup = "latest"
 // BackupSource is all that is needed to read a backup without the cluster that wrote it.
 type BackupSource struct {
 	URL           string          `json:"url"`
-	Login         json.RawMessage `json:"login,omitempty"` // as for adding a remote
+	Login         json.RawMessage `json:"login,omitempty"` // credentials, in the same format as for adding a remote
 	RecoveryKey   string          `json:"recovery_key"`
 	AllowUnsigned bool            `json:"allow_unsigned,omitempty"`
-	// Backup is an id or its beginning, LatestBackup, or a time in RFC 3339: the newest backup until then.
+	// Backup selects a backup: an id or id prefix, LatestBackup, or an RFC 3339 time, which selects the newest backup up to that time.
 	Backup string `json:"backup,omitempty"`
-	// AsOf hides all that was written to the remote later, by the remote's own clock.
+	// AsOf ignores everything that was written to the remote after this time, by the remote's own clock.
 	AsOf time.Time `json:"as_of,omitzero"`
 }
 
@@ -51,21 +51,21 @@ type BackupContents struct {
 // SiteRecoveryRequest is the body of POST /v1/recover/site.
 type SiteRecoveryRequest struct {
 	BackupSource
-	Systems []string          `json:"systems,omitempty"` // none: all
-	Nodes   map[string]string `json:"nodes,omitempty"`   // new names by old ones; the others are chosen
-	// AllowEmpty starts services whose data are not in the backup, or are damaged there.
+	Systems []string          `json:"systems,omitempty"` // the systems to recover; empty means all
+	Nodes   map[string]string `json:"nodes,omitempty"`   // maps old node names to new ones; unlisted nodes are assigned automatically
+	// AllowEmpty starts services with no data if their data is missing from the backup, or is damaged.
 	AllowEmpty bool `json:"allow_empty,omitempty"`
 	DryRun     bool `json:"dry_run,omitempty"`
 }
 
-// SiteRecovery is what a recovery from a remote would do, or has done.
+// SiteRecovery is the plan or the result of recovering a cluster's systems from a backup remote.
 type SiteRecovery struct {
 	Backup    BackupName        `json:"backup"`
-	Cluster   string            `json:"cluster"` // id of the one that wrote it
+	Cluster   string            `json:"cluster"` // id of the cluster that wrote the backup
 	Nodes     map[string]string `json:"nodes"`
 	Systems   []RecoveredSystem `json:"systems"`
-	Remotes   []string          `json:"remotes"`   // that are added, read-only
-	Receivers []string          `json:"receivers"` // that are added, muted
+	Remotes   []string          `json:"remotes"`   // backup remotes that are added, as read-only
+	Receivers []string          `json:"receivers"` // alert receivers that are added, muted
 	AdoptsKey bool              `json:"adopts_key"`
 	Warnings  []string          `json:"warnings,omitempty"`
 }
@@ -76,7 +76,7 @@ type RecoveryAction string
 // Values of RecoveryAction.
 const (
 	RecoveryCreate RecoveryAction = "create"
-	RecoveryResume RecoveryAction = "resume" // an earlier recovery has created it; what it still needs is fetched
+	RecoveryResume RecoveryAction = "resume" // an earlier recovery created the system; only missing data is fetched
 	RecoveryRefuse RecoveryAction = "refuse"
 )
 
@@ -84,8 +84,8 @@ const (
 type RecoveredSystem struct {
 	Name     string             `json:"name"`
 	Action   RecoveryAction     `json:"action"`
-	Reason   string             `json:"reason,omitempty"` // of a refusal
-	Intent   uint64             `json:"intent,omitempty"` // to watch
+	Reason   string             `json:"reason,omitempty"` // why the system's recovery is refused
+	Intent   uint64             `json:"intent,omitempty"` // number of the deployment, for watching its progress
 	Secrets  int                `json:"secrets"`
 	Services []RecoveredService `json:"services"`
 	Warnings []string           `json:"warnings,omitempty"`
@@ -97,19 +97,19 @@ type RecoveredService struct {
 	Type     string            `json:"type"`
 	Nodes    []string          `json:"nodes"`
 	Snapshot *BackedUpSnapshot `json:"snapshot,omitempty"`
-	NoData   bool              `json:"no_data,omitempty"` // it had managed state, which the backup lacks
+	NoData   bool              `json:"no_data,omitempty"` // the service had managed data, but the backup does not contain it
 	Stopped  bool              `json:"stopped,omitempty"`
 	Unplaced bool              `json:"unplaced,omitempty"`
 	Notes    []string          `json:"notes,omitempty"`
-	// CannotCommit says that it is a strict server, and no node can have a replica.
+	// CannotCommit is set for a strict database server, which commits only with a replica, if no node can host a replica.
 	CannotCommit bool `json:"cannot_commit,omitempty"`
-	// Obstacle says what the nodes lack, if it is Unplaced or CannotCommit. It is absent if it only waits for another service.
+	// Obstacle says what the nodes lack, if the service is Unplaced or CannotCommit. It is absent if the service only waits for another service.
 	Obstacle string `json:"obstacle,omitempty"`
 }
 
 // RecoveryEvent is a line of the answer to POST /v1/recover/site. The last one has Result or Error.
 type RecoveryEvent struct {
-	Fetching string        `json:"fetching,omitempty"` // for people
+	Fetching string        `json:"fetching,omitempty"` // human-readable description of the current download
 	Done     int64         `json:"done,omitempty"`     // bytes
 	Total    int64         `json:"total,omitempty"`
 	Result   *SiteRecovery `json:"result,omitempty"`
@@ -126,21 +126,21 @@ type CopySnapshotRequest struct {
 	System     string `json:"system"`
 	Service    string `json:"service"`
 	FromSystem string `json:"from_system,omitempty"`
-	FromBackup string `json:"from_backup,omitempty"` // as BackupSource.Backup
-	Remote     string `json:"remote,omitempty"`      // needed if there are several
-	Generation uint64 `json:"generation,omitempty"`  // at the source; 0: the newest that is not bad
-	// At is as in RestoreRequest. The copy of a server is then a stray snapshot.
+	FromBackup string `json:"from_backup,omitempty"` // same format as BackupSource.Backup
+	Remote     string `json:"remote,omitempty"`      // required if the cluster has several backup remotes
+	Generation uint64 `json:"generation,omitempty"`  // snapshot number at the source; 0 selects the newest that has not failed verification
+	// At is a point in time to recover to, as in RestoreRequest. The copy of a server is then a stray snapshot (never restored automatically).
 	At time.Time `json:"at,omitzero"`
-	// FromCarrier, in place of all other sources, is a snapshot of the database's server, from which it is dumped. For a volume
-	// it is the volume's copy of a server's snapshot, which is recovered.
+	// FromCarrier excludes all other sources. For a database, it is the number of its server's snapshot, from which the database is dumped. For a
+	// volume, it is the volume's copy of a server's snapshot, which is recovered.
 	FromCarrier uint64 `json:"from_carrier,omitempty"`
-	// FromComponent is a former name of the service's data, as SYSTEM/SERVICE/TYPE. The copy is a stray snapshot.
+	// FromComponent is a former name of the service's data, as SYSTEM/SERVICE/TYPE. The copy is a stray snapshot (never restored automatically).
 	FromComponent string `json:"from_component,omitempty"`
-	// WholeSystem refuses the copy if the source lacks a snapshot of any data of the system that existed there.
+	// WholeSystem refuses the copy unless the source has a snapshot of every volume and database that the system had there.
 	WholeSystem bool `json:"whole_system,omitempty"`
 }
 
-// CopySnapshot makes a snapshot from another system or from a backup the newest one of a service. Nothing is restored.
+// CopySnapshot copies a snapshot from another system or from a backup, and makes it the service's newest snapshot. It does not restore it.
 func (c *Client) CopySnapshot(ctx context.Context, req CopySnapshotRequest) (Snapshot, error) {
 	return call[Snapshot](ctx, c, stateTimeout, http.MethodPost, "/v1/snapshots/copy", req)
 }

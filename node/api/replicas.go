@@ -8,57 +8,58 @@ const RolePrimary = "primary"
 // Kinds of Event.
 const (
 	EventPromotion = "promotion" // a replica has become the primary
-	EventReplica   = "replica"   // one was added or dropped, or has entered or left sync
+	EventReplica   = "replica"   // a replica was added or removed, or is now in or out of sync
 )
 
-// Replica is a standby of a database server, or the second side of a mirror. It is no Instance: it comes and goes without a generation.
+// Replica is a standby of a database server, or the secondary copy of a mirrored disk. Unlike an Instance, it is added or removed without a new
+// generation.
 type Replica struct {
 	System    string    `json:"system"`
 	Service   string    `json:"service"`
-	Node      string    `json:"node"`   // name
-	Status    string    `json:"status"` // async|catching-up|sync; the last has every acknowledged commit
+	Node      string    `json:"node"`   // node name
+	Status    string    `json:"status"` // async|catching-up|sync; a sync replica has every acknowledged commit
 	Condition Condition `json:"condition"`
-	Reason    string    `json:"reason,omitempty"` // why it is not ready
-	Port      int       `json:"port,omitempty"`   // closed if the primary's is
+	Reason    string    `json:"reason,omitempty"` // why the replica is not ready
+	Port      int       `json:"port,omitempty"`   // has the same access restrictions as the primary's port
 	// Lag is absent if the replica does not stream, or the primary's node did not answer.
 	Lag *ReplicaLag `json:"lag,omitempty"`
-	// Mirror says that it is a mirror's.
+	// Mirror is set if this is the replica of a mirrored disk.
 	Mirror bool `json:"mirror,omitempty"`
-	// PercentCopied is present while a mirror's replica is filled, or catches up.
+	// PercentCopied is present while a mirror's replica is doing its first copy, or is catching up.
 	PercentCopied *int `json:"percent_copied,omitempty"`
 	// Compared is when the two copies of a mirror were last compared; absent if they never were.
 	Compared time.Time `json:"compared,omitzero"`
-	// PercentCompared is present while they are being compared. The replica stays in sync meanwhile.
+	// PercentCompared is present while the two copies of a mirror are being compared. The replica stays in sync meanwhile.
 	PercentCompared *int `json:"percent_compared,omitempty"`
 }
 
 // MirrorDisk is the disk with the mirrored data of a system.
 type MirrorDisk struct {
-	Size int64 `json:"size"`           // bytes, on each of its nodes
-	Used int64 `json:"used,omitempty"` // absent until it has been measured
-	Held bool  `json:"held,omitempty"` // writes wait for the replica
+	Size int64 `json:"size"`           // size in bytes on each of the two nodes
+	Used int64 `json:"used,omitempty"` // bytes in use; absent until measured
+	Held bool  `json:"held,omitempty"` // writes are blocked, waiting for the replica
 }
 
 // ReplicaLag says how far a replica is behind its primary.
 type ReplicaLag struct {
-	Bytes   int64   `json:"bytes"` // of WAL, or of a mirror's disk
+	Bytes   int64   `json:"bytes"` // bytes of WAL, or of a mirrored disk, that the replica lacks
 	Seconds float64 `json:"seconds"`
 }
 
 // Promotion names the replica that takes the place of a lost primary.
 type Promotion struct {
-	Node string `json:"node"` // name
-	// Unproven says that it may lack commits: it is Lagging, or the cluster was rebuilt since it was known to be in sync.
+	Node string `json:"node"` // node name
+	// Unproven is set if the replica may lack commits: it is Lagging, or the cluster was rebuilt since it was last known to be in sync.
 	Unproven bool `json:"unproven,omitempty"`
-	// Lagging says that commits did not wait for it.
+	// Lagging is set if the primary's commits did not wait for this replica.
 	Lagging bool `json:"lagging,omitempty"`
-	// Mirror says that it is a mirror's.
+	// Mirror is set if the replica belongs to a mirrored disk.
 	Mirror bool `json:"mirror,omitempty"`
-	// Unconfirmed says that this side of a mirror has been down since it was last known to be in sync.
+	// Unconfirmed is set if this copy of a mirror has been down since it was last known to be in sync.
 	Unconfirmed bool `json:"unconfirmed,omitempty"`
 }
 
-// Loss says what the promotion costs, for people.
+// Loss tells the user which writes the promotion may lose.
 func (p Promotion) Loss() string {
 	noun := "commit"
 	if p.Mirror {

@@ -1,7 +1,7 @@
 package api
 
-// The kinds of event with which a node tells how it has made its replica.
+// Kinds of event that report how a node created its replica.
 const (
-	EventClone  = "clone"  // from a base backup
-	EventRewind = "rewind" // from data that had left the primary's history
+	EventClone  = "clone"  // the replica was cloned from a base backup
+	EventRewind = "rewind" // the replica was rewound from data that had diverged from the primary
 )

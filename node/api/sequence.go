@@ -8,11 +8,10 @@ import (
 	"net/http"
 )
 
-// StepRoute is a route that may be a step of a sequence.
+// StepRoute is an API route that may be called as a step of a Sequence.
 type StepRoute string
 
-// The routes of steps. The step after StepDeploy waits until the deployment has settled, and the step after StepDrain
-// until the node may leave.
+// Values of StepRoute. The step after StepDeploy waits until the deployment has succeeded, and the step after StepDrain until the node may leave.
 const (
 	StepDeploy        StepRoute = "/v1/deploy"
 	StepDrain         StepRoute = "/v1/drain"
@@ -36,7 +35,7 @@ type SequenceRequest struct {
 	Steps []Step `json:"steps"`
 }
 
-// StepResult is a line of the answer to POST /v1/sequence. A failure is the last line.
+// StepResult is one line of the response stream of POST /v1/sequence. The stream ends after the first failure.
 type StepResult struct {
 	Answer  json.RawMessage `json:"answer,omitempty"`
 	Failure *Error          `json:"failure,omitempty"`
@@ -45,16 +44,16 @@ type StepResult struct {
 // Sequence is a list of requests that a node performs in order until one fails, even if the client goes away. It is not
 // safe for concurrent use.
 type Sequence struct {
-	left   []Step
-	next   func() (StepResult, error, bool)
-	stop   func()
-	direct func(Step) (json.RawMessage, error)
-	byNode bool
+	remaining []Step
+	next      func() (StepResult, error, bool)
+	stop      func()
+	sendStep  func(Step) (json.RawMessage, error)
+	byNode    bool
 }
 
 // Sequence returns a sequence that is sent with the first call of Next. The caller must close it.
 func (c *Client) Sequence(ctx context.Context, steps ...Step) *Sequence {
-	q := &Sequence{left: steps, byNode: true, direct: func(s Step) (json.RawMessage, error) {
+	q := &Sequence{remaining: steps, byNode: true, sendStep: func(s Step) (json.RawMessage, error) {
 		return call[json.RawMessage](ctx, c, stateTimeout, http.MethodPost, string(s.Route), s.Body)
 	}}
 	failed := func(r StepResult) bool { return r.Failure != nil }
@@ -64,23 +63,23 @@ func (c *Client) Sequence(ctx context.Context, steps ...Step) *Sequence {
 
 // Next waits for the end of the next step, and decodes its answer.
 func (q *Sequence) Next(answer any) error {
-	if len(q.left) == 0 {
+	if len(q.remaining) == 0 {
 		return &Error{Code: CodeUsage, Message: "the sequence of requests has ended"}
 	}
-	step := q.left[0]
-	raw, err := q.result(step)
+	step := q.remaining[0]
+	raw, err := q.stepResult(step)
 	if err != nil {
-		q.left = nil
+		q.remaining = nil
 		return err
 	}
-	q.left = q.left[1:]
+	q.remaining = q.remaining[1:]
 	if err := json.Unmarshal(raw, answer); err != nil {
 		return fmt.Errorf("decode answer to %s: %w", step.Route, err)
 	}
 	return nil
 }
 
-func (q *Sequence) result(step Step) (json.RawMessage, error) {
+func (q *Sequence) stepResult(step Step) (json.RawMessage, error) {
 	if q.byNode {
 		line, err, _ := q.next()
 		if line.Failure != nil {
@@ -90,12 +89,12 @@ func (q *Sequence) result(step Step) (json.RawMessage, error) {
 			return line.Answer, err
 		}
 	}
-	return q.direct(step)
+	return q.sendStep(step)
 }
 
 // ByNode reports whether the node performs the steps by itself, which is known after the first call of Next. An agent of
 // an earlier release does not: Next then sends each step, and nothing waits between them.
 func (q *Sequence) ByNode() bool { return q.byNode }
 
-// Close stops listening. The node goes on.
+// Close stops reading the results. The node still performs the remaining steps.
 func (q *Sequence) Close() { q.stop() }

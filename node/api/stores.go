@@ -1,15 +1,15 @@
 package api
 
-// Store names a service with managed state and, for a restore, its snapshot.
+// Store names a volume or database and, in a restore, the number of its snapshot.
 type Store struct {
 	Service    string `json:"service"`
 	Generation uint64 `json:"generation,omitempty"`
 }
 
-// Stores are further stores of an application. Requests hold a pointer to them, and so stay comparable.
+// Stores lists additional volumes and databases of an application. Requests hold it by pointer, so that they can be compared with ==.
 type Stores []Store
 
-// All returns the stores; none if the pointer is nil.
+// All returns the list, or nil if the pointer is nil.
 func (s *Stores) All() Stores {
 	if s == nil {
 		return nil
@@ -17,7 +17,7 @@ func (s *Stores) All() Stores {
 	return *s
 }
 
-// Services returns their names.
+// Services returns the service names of the listed volumes and databases.
 func (s *Stores) Services() (names []string) {
 	for _, store := range s.All() {
 		names = append(names, store.Service)

@@ -97,7 +97,7 @@ func (c *Client) Watch(ctx context.Context, system string, intent uint64) iter.S
 	return func(yield func(WatchEvent, error) bool) {
 		events(func(ev WatchEvent, err error) bool {
 			if err == nil {
-				ev.Status = ev.Status.withVerdicts()
+				ev.Status = ev.Status.ensureAssessed()
 			}
 			return yield(ev, err)
 		})

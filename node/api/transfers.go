@@ -9,19 +9,19 @@ import (
 // TransferKind says what a node is fetching.
 type TransferKind string
 
-// The kinds of Transfer.
+// Values of TransferKind.
 const (
 	TransferPackage  TransferKind = "package"
 	TransferSnapshot TransferKind = "snapshot"
 )
 
-// Transfer is a row of GET /v1/transfers: a package or a snapshot on its way to a node.
+// Transfer is a row of GET /v1/transfers: a package or snapshot that a node is downloading.
 type Transfer struct {
 	Node  string       `json:"node"`
 	Kind  TransferKind `json:"kind"`
 	Of    string       `json:"of"`    // the id of a package; for a snapshot, SYSTEM/SERVICE/CONTAINER
-	Done  int64        `json:"done"`  // bytes of its files that the node has, before compression
-	Total int64        `json:"total"` // 0 until it is known
+	Done  int64        `json:"done"`  // uncompressed bytes that the node has so far
+	Total int64        `json:"total"` // total bytes; 0 until known
 }
 
 // Transfers lists the transfers that a deployment of the system waits for.

@@ -5,12 +5,11 @@ import (
 	"net/http"
 )
 
-// UploadHeader has a random name of the client. The node keeps what a client uploads and builds from gc, until the
-// client ends its upload or has been silent for two hours.
+// UploadHeader carries a random id of the client. The node protects that client's uploads and builds from garbage collection until the client ends
+// its upload, or has been silent for two hours.
 const UploadHeader = "Isonomia-Upload"
 
-// EndUpload tells the node that this client will not deploy the packages that it has sent or built so far, unless it
-// has done so. It sends nothing if there are none.
+// EndUpload lets the node garbage-collect the packages that this client uploaded or built but did not deploy. Without uploads, it sends nothing.
 func (c *Client) EndUpload(ctx context.Context) error {
 	if !c.uploading.Swap(false) {
 		return nil

@@ -9,18 +9,18 @@ import (
 // Verdict is the result of restoring a snapshot into a scratch instance.
 type Verdict string
 
-// Verdicts.
+// Values of Verdict.
 const (
 	VerdictRunning  Verdict = "running"
 	VerdictVerified Verdict = "verified"
 	VerdictBad      Verdict = "bad"
-	VerdictUntried  Verdict = "untried" // nothing is known about the snapshot
+	VerdictUntried  Verdict = "untried" // the verification could not run, so nothing is known about the snapshot
 )
 
 // Verification is an attempt to restore a snapshot into a scratch instance.
 type Verification struct {
 	Verdict Verdict       `json:"verdict"`
-	Node    string        `json:"node"` // name
+	Node    string        `json:"node"` // node name
 	At      time.Time     `json:"at"`
 	Took    time.Duration `json:"took"` // nanoseconds
 	Reason  string        `json:"reason,omitempty"`
@@ -32,11 +32,11 @@ type TestRestore struct {
 	Service    string `json:"service"`
 	Generation uint64 `json:"generation"`
 	Verification
-	// Unverifiable says that no node could try: the service is not deployed, or has somebody else's module.
+	// Unverifiable is set if no node could try the restore, because the service is not deployed or uses a third-party module.
 	Unverifiable bool `json:"unverifiable,omitempty"`
 }
 
-// String returns the result as a line for people.
+// String describes the result in one human-readable line.
 func (t TestRestore) String() string {
 	name := fmt.Sprintf("snapshot %d of %s", t.Generation, t.Service)
 	if t.System != DefaultSystem {
@@ -52,7 +52,7 @@ func (t TestRestore) String() string {
 	}
 }
 
-// AddTestRestores enters results in all fields that tell of them.
+// AddTestRestores adds test restore results to n, and updates its lists of restored snapshots and problems.
 func (n *NodeCheck) AddTestRestores(all []TestRestore) {
 	n.TestRestores = append(n.TestRestores, all...)
 	for _, t := range all {

@@ -67,7 +67,7 @@ type Store struct {
 	dirLocks  locks.ByName // held while the directory of a package is made or removed
 	unpacked  *rootfs.Store
 	permits   *permits
-	uploads   *uploads
+	uploads   *uploadTracker
 	wanted    chan roomRequest
 	fetching  sync.Map // api.Transfer by the snapshotstore.ID of its tree
 	receivers sync.Map // the keys are *string: the node of each AskToHold under way
@@ -81,8 +81,8 @@ func Open(cfg Config) (*Store, error) {
 	if err := sweep(cfg.Dir); err != nil {
 		return nil, fmt.Errorf("sweep packages: %w", err)
 	}
-	c := &Store{cfg: cfg, permits: newPermits(), uploads: newUploads(), wanted: make(chan roomRequest)}
-	c.unpacked = &rootfs.Store{Dir: cfg.Dir, Objects: cfg.Objects, Room: c.roomToUnpack, Size: c.sizeOf}
+	c := &Store{cfg: cfg, permits: newPermits(), uploads: newUploadTracker(), wanted: make(chan roomRequest)}
+	c.unpacked = &rootfs.Store{Dir: cfg.Dir, Objects: cfg.Objects, Room: c.checkRoomToUnpack, Size: c.packageSize}
 	return c, nil
 }
 
@@ -92,7 +92,7 @@ func (c *Store) Run(ctx context.Context) error {
 	loops.Go(func() { c.collect(ctx) })
 	loops.Go(func() { c.holdDeployed(ctx) })
 	if c.cfg.Evict != nil {
-		loops.Go(func() { c.keepRoom(ctx) })
+		loops.Go(func() { c.runEviction(ctx) })
 	}
 	loops.Wait()
 	return nil
@@ -141,10 +141,10 @@ func (c *Store) unpack(ctx context.Context, pkg string, more ...rootfs.Owners) e
 		return err
 	}
 	if _, err := os.Lstat(c.path(pkg)); err != nil {
-		c.MakeRoom(ctx, c.sizeOf(id))
+		c.MakeRoom(ctx, c.packageSize(id))
 	}
 	defer c.dirLocks.Lock(pkg)() // it may be on its way out
-	for _, owners := range append(formsOn(c.cfg.Replica.State(), c.cfg.Node, pkg), more...) {
+	for _, owners := range append(ownershipVariantsOn(c.cfg.Replica.State(), c.cfg.Node, pkg), more...) {
 		if err := c.unpacked.Unpack(ctx, id, owners); err != nil {
 			return err
 		}

@@ -13,8 +13,8 @@ import (
 	"github.com/isonomia-mesh/isonomia/snapshotstore"
 )
 
-// formsOn returns the forms in which a node needs a package, should it be an image.
-func formsOn(s *state.State, node, pkg string) (forms []rootfs.Owners) {
+// ownershipVariantsOn returns the file ownership variants in which a node must unpack a package, if that package is an image.
+func ownershipVariantsOn(s *state.State, node, pkg string) (forms []rootfs.Owners) {
 	for inst := range s.InstancesAndReplicasOn(node) {
 		if form := rootfs.OwnersFor(inst.Spec.User, inst.Spec.Launch); inst.Spec.Package == pkg && !slices.Contains(forms, form) {
 			forms = append(forms, form)
@@ -39,7 +39,7 @@ func (c *Store) ImageConfig(ctx context.Context, pkg string) (image.Config, erro
 	return layer.ReadConfig(files)
 }
 
-// FindLayers returns those of wanted that are whole in this node's store: under the tree that they name, or in one of pkgs.
+// FindLayers returns the wanted image layers that are complete in this node's store, either under their own tree id or inside one of pkgs.
 func (c *Store) FindLayers(ctx context.Context, pkgs []string, wanted []api.ImageLayer) (found []api.ImageLayer) {
 	var images []fs.FS
 	for _, id := range parseIDs(pkgs) {
@@ -65,17 +65,17 @@ func (c *Store) FindLayers(ctx context.Context, pkgs []string, wanted []api.Imag
 	return found
 }
 
-// layerSizes attributes each unused layer to the package with which it goes.
+// layerSizes computes the space freed by deleting packages. It counts each shared image layer once, for the last package that uses it.
 type layerSizes struct {
 	gone, counted []string
 }
 
 func (l *layerSizes) freedBy(images *rootfs.Store, pkg string) (size int64) {
 	l.gone = append(l.gone, pkg)
-	dirs, _ := images.Unused(l.gone...) // Collect reports it
+	dirs, _ := images.Unused(l.gone...) // Collect reports the same error later
 	for _, dir := range dirs {
 		if !slices.Contains(l.counted, dir) {
-			size += sizeOf(dir)
+			size += dirSize(dir)
 		}
 	}
 	l.counted = dirs

@@ -9,27 +9,27 @@ import (
 	"github.com/isonomia-mesh/isonomia/snapshotstore"
 )
 
-// locatePatience is how long a person waits for a node that has just died.
-const locatePatience = 3 * time.Second
+// locateTimeout limits how long a user waits for the answer of a node that has just died.
+const locateTimeout = 3 * time.Second
 
-// Lacking returns those of some trees that no node has shown, and the names of the nodes that are up and did not answer. It goes
-// by their roots, which eviction deletes, and stores nothing.
+// Lacking returns the trees that no node has confirmed having, and the names of the nodes that are up but did not answer. It checks only each tree's
+// root object, which eviction deletes, and stores nothing.
 func (c *Store) Lacking(ctx context.Context, trees []string) (lacking, silent []string) {
-	return lackingIn(ctx, c.sources(""), slices.DeleteFunc(slices.Clone(trees), c.hasRoot))
+	return findTreesMissingFromAll(ctx, c.sources(""), slices.DeleteFunc(slices.Clone(trees), c.hasRoot))
 }
 
-func lackingIn(ctx context.Context, sources []snapshotstore.Source, trees []string) (lacking, silent []string) {
+func findTreesMissingFromAll(ctx context.Context, sources []snapshotstore.Source, trees []string) (lacking, silent []string) {
 	if len(trees) == 0 {
 		return nil, nil
 	}
-	ctx, cancel := context.WithTimeout(ctx, locatePatience)
+	ctx, cancel := context.WithTimeout(ctx, locateTimeout)
 	defer cancel()
 	lacking = slices.Clone(trees)
 	var mu sync.Mutex // guards the results
 	var asking sync.WaitGroup
 	for _, from := range sources {
 		asking.Go(func() {
-			has, err := rootsAt(ctx, from, trees)
+			has, err := rootsPresentAt(ctx, from, trees)
 			mu.Lock()
 			defer mu.Unlock()
 			if err != nil {
@@ -45,7 +45,7 @@ func lackingIn(ctx context.Context, sources []snapshotstore.Source, trees []stri
 	return lacking, silent
 }
 
-func rootsAt(ctx context.Context, from snapshotstore.Source, trees []string) (has []string, _ error) {
+func rootsPresentAt(ctx context.Context, from snapshotstore.Source, trees []string) (has []string, _ error) {
 	frames, err := from.Objects(ctx, parseIDs(trees))
 	if err != nil {
 		return nil, err

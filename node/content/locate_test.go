@@ -35,7 +35,7 @@ func TestATreeLacksOnlyIfNoNodeHasIt(t *testing.T) {
 	testkit.Check(t, err)
 	gone := snapshotstore.ID{1}.String()
 	nodes := []snapshotstore.Source{askedNode{"n2", objects(t, keyed)}, askedNode{"n3", holder}, askedNode{"n4", nil}}
-	lacking, silent := lackingIn(t.Context(), nodes, []string{held.Root.String(), gone})
+	lacking, silent := findTreesMissingFromAll(t.Context(), nodes, []string{held.Root.String(), gone})
 	if !slices.Equal(lacking, []string{gone}) || !slices.Equal(silent, []string{"n4"}) {
 		t.Errorf("%v are lacking, and %v silent", lacking, silent)
 	}

@@ -44,7 +44,7 @@ func (p *permits) ask(node string, pkgs []string) {
 		p.asked[node] = until
 	}
 	for _, pkg := range pkgs {
-		until[pkg] = time.Now().Add(holdTimeout)
+		until[pkg] = time.Now().Add(fetchStallTimeout)
 	}
 }
 

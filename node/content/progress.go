@@ -15,17 +15,17 @@ import (
 	"github.com/isonomia-mesh/isonomia/snapshotstore"
 )
 
-// No limit applies to the whole of a transfer; these count from its last progress.
+// A transfer has no overall time limit. The first two timeouts count from its last progress.
 const (
-	resumeWithin = 90 * time.Second // for a source that broke off: it covers a blip, and an agent's restart
-	holdTimeout  = 10 * time.Minute // for a node that answers; one of an earlier release never reports progress
+	resumeTimeout     = 90 * time.Second // wait for a source that broke off; covers a brief outage or an agent's restart
+	fetchStallTimeout = 10 * time.Minute // wait for a responsive node to fetch; earlier releases never report progress
 
-	resumePause     = time.Second
-	holdCheckEvery  = 30 * time.Second
-	progressTimeout = 2 * time.Second // of a question about progress
+	resumeRetryDelay           = time.Second
+	fetchProgressCheckInterval = 30 * time.Second
+	progressQueryTimeout       = 2 * time.Second // for asking another node about its progress
 )
 
-// fetchResuming fetches a tree, and waits for sources that break off midway. If nothing arrives at all, it fails at once.
+// fetchResuming fetches a tree, and retries for a while if a source breaks off midway. If no data arrives at all, it fails at once.
 func (c *Store) fetchResuming(ctx context.Context, kind api.TransferKind, id snapshotstore.ID, from string, opts snapshotstore.FetchOptions) error {
 	defer c.fetching.Delete(id)
 	var moved time.Time
@@ -39,23 +39,23 @@ func (c *Store) fetchResuming(ctx context.Context, kind api.TransferKind, id sna
 	}
 	for {
 		err := c.cfg.Objects.Fetch(ctx, id, c.sources(from), opts)
-		interrupted = interrupted || brokeOff(err) // later rounds leave out a source that is marked down
-		if !interrupted || !errors.Is(err, snapshotstore.ErrMissing) || time.Since(moved) > resumeWithin || ctx.Err() != nil {
+		interrupted = interrupted || isConnectionLost(err) // remembered, because later rounds skip a source that is marked down
+		if !interrupted || !errors.Is(err, snapshotstore.ErrMissing) || time.Since(moved) > resumeTimeout || ctx.Err() != nil {
 			return err
 		}
-		wait.For(ctx, resumePause)
+		wait.For(ctx, resumeRetryDelay)
 	}
 }
 
-// brokeOff reports whether a fetch has lost a source on the way, not by its refusal or by its wrong data.
-func brokeOff(err error) bool {
+// isConnectionLost reports whether a fetch failed because a source stalled or disconnected, rather than refused or sent wrong data.
+func isConnectionLost(err error) bool {
 	return errors.Is(err, snapshotstore.ErrStalled) || errors.As(err, new(*url.Error))
 }
 
-// TransfersTo returns what a node is fetching, the largest first.
+// TransfersTo returns the transfers that a node is receiving, largest first.
 func (c *Store) TransfersTo(ctx context.Context, node string) ([]api.Transfer, error) {
 	if node != c.cfg.Node {
-		ctx, cancel := context.WithTimeout(ctx, progressTimeout)
+		ctx, cancel := context.WithTimeout(ctx, progressQueryTimeout)
 		defer cancel()
 		return rpc.Ask(ctx, rpc.Transfers, c.cfg.Peers, node, rpc.None{})
 	}
@@ -75,23 +75,23 @@ func (c *Store) Receivers() (nodes []string) {
 	return nodes
 }
 
-// attend keeps trees available to a node that fetches them. It returns when ctx ends, or the node makes no progress.
-func (c *Store) attend(ctx context.Context, node string, trees []string) error {
+// keepAvailableForFetch protects trees from deletion while a node fetches them. It returns when ctx ends, or the node makes no progress.
+func (c *Store) keepAvailableForFetch(ctx context.Context, node string, trees []string) error {
 	c.receivers.Store(&node, nil)
 	defer c.receivers.Delete(&node)
 	var before []api.Transfer
-	for moved := time.Now(); time.Since(moved) < holdTimeout; {
-		if wait.For(ctx, holdCheckEvery); ctx.Err() != nil {
+	for moved := time.Now(); time.Since(moved) < fetchStallTimeout; {
+		if wait.For(ctx, fetchProgressCheckInterval); ctx.Err() != nil {
 			return ctx.Err()
 		}
 		c.permits.ask(node, trees)
 		c.uploads.pin(trees, time.Now())
 		for _, id := range parseIDs(trees) {
-			_, _ = c.cfg.Objects.HasTree(ctx, id) // objects that were looked up are not collected
+			_, _ = c.cfg.Objects.HasTree(ctx, id) // looking objects up protects them from garbage collection
 		}
 		if now, err := c.TransfersTo(ctx, node); err == nil && !slices.Equal(now, before) {
 			before, moved = now, time.Now()
 		}
 	}
-	return fmt.Errorf("%s has fetched nothing for %v", c.cfg.Replica.State().NodeName(node), holdTimeout)
+	return fmt.Errorf("%s has fetched nothing for %v", c.cfg.Replica.State().NodeName(node), fetchStallTimeout)
 }

@@ -77,7 +77,7 @@ func (c *Store) AskToHold(ctx context.Context, node string, trees []string) erro
 	var attending sync.WaitGroup
 	defer attending.Wait()
 	defer cancel(nil)
-	attending.Go(func() { cancel(c.attend(ctx, node, trees)) })
+	attending.Go(func() { cancel(c.keepAvailableForFetch(ctx, node, trees)) })
 	c.permits.ask(node, trees)
 	_, err := rpc.Ask(ctx, rpc.Hold, c.cfg.Peers, node, rpc.Text(strings.Join(trees, "\n")))
 	return err

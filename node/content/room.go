@@ -17,46 +17,47 @@ import (
 	"github.com/isonomia-mesh/isonomia/snapshotstore"
 )
 
-// A disk that fills makes history give way. model/plan/eviction.go decides what may.
+// When the disk fills up, old packages and snapshots are evicted. model/plan/eviction.go decides which ones may go.
 
 const (
-	pressureLook = time.Second
-	writeRoom    = 8 << 20 // more than the store asks for at once
-	// A round walks all trees. On a disk that stays full, it rests roundRest times as long as that took, within these bounds.
-	roundRest           = 20
-	leastRest, mostRest = 5 * time.Second, time.Minute
-	idleRest            = collectEvery // while State does not change
-	// roomPatience is shorter than the time after which a fetch calls its source stalled.
-	roomPatience = 20 * time.Second
-	remoteRest   = time.Minute // after a failed eviction
-	// buildPatience spares the sources and outputs of builds, which no upload names.
-	buildPatience = 30 * time.Minute
+	diskPressureCheckInterval = time.Second
+	bytesToFreeForWrite       = 8 << 20 // more than the store requests for any single write
+	// An eviction round walks all trees. On a disk that stays full, the next one waits restToWorkRatio times as long, within the bounds below.
+	restToWorkRatio                    = 20
+	minEvictionPause, maxEvictionPause = 5 * time.Second, time.Minute
+	idleEvictionPause                  = collectEvery // pause between rounds while State does not change
+	// makeRoomTimeout limits the wait for an eviction round. It is shorter than the time after which a fetch considers its source stalled.
+	makeRoomTimeout          = 20 * time.Second
+	remoteEvictionRetryDelay = time.Minute // pause after a failed eviction to a backup remote
+	// buildProtectionTime is how long newly stored objects are spared, because no upload protects the sources and outputs of a running build.
+	buildProtectionTime = 30 * time.Minute
 )
 
 type roomRequest struct {
-	bytes int64 // for the disk's budget
-	free  int64 // for a second copy
+	bytes int64 // bytes that must fit into the disk's budget
+	free  int64 // bytes that must be free for a second copy of a snapshot
 	done  chan struct{}
 }
 
-// MakeRoom has history give way if bytes more do not fit into the disk's budget. It waits only so long; the caller finds out whether they fit.
+// MakeRoom evicts old packages and snapshots if the given bytes do not fit into the disk's budget. It waits for a limited time, so the caller must
+// check again whether they fit.
 func (c *Store) MakeRoom(ctx context.Context, bytes int64) {
 	if c.cfg.Evict == nil || !disk.IsFull(disk.WithinBudget(c.cfg.Dir, bytes)) {
 		return
 	}
-	c.request(ctx, roomRequest{bytes: bytes})
+	c.requestEviction(ctx, roomRequest{bytes: bytes})
 }
 
-// EvictPackages has old packages give way until so many bytes of the disk are free, for a second copy. It deletes none if
-// all of them would not be enough.
+// EvictPackages deletes old packages until the given bytes are free, to make room for a second copy of a snapshot. It deletes none if deleting all
+// would not be enough.
 func (c *Store) EvictPackages(ctx context.Context, free int64) {
 	if c.cfg.Evict != nil {
-		c.request(ctx, roomRequest{free: free})
+		c.requestEviction(ctx, roomRequest{free: free})
 	}
 }
 
-func (c *Store) request(ctx context.Context, q roomRequest) {
-	ctx, cancel := context.WithTimeout(ctx, roomPatience)
+func (c *Store) requestEviction(ctx context.Context, q roomRequest) {
+	ctx, cancel := context.WithTimeout(ctx, makeRoomTimeout)
 	defer cancel()
 	q.done = make(chan struct{})
 	select {
@@ -69,59 +70,59 @@ func (c *Store) request(ctx context.Context, q roomRequest) {
 	}
 }
 
-// Relieve is MakeRoom for a write that has failed. Many do so at once, so they share one round.
+// Relieve makes room after a write has failed on a full disk. Many writes fail at once, so concurrent callers share one eviction round.
 func (c *Store) Relieve(ctx context.Context) {
 	c.relieving.Lock()
 	defer c.relieving.Unlock()
-	if time.Since(c.relieved) > pressureLook {
-		c.MakeRoom(ctx, writeRoom)
+	if time.Since(c.relieved) > diskPressureCheckInterval {
+		c.MakeRoom(ctx, bytesToFreeForWrite)
 		c.relieved = time.Now()
 	}
 }
 
-func (c *Store) sizeOf(pkg snapshotstore.ID) int64 {
-	info, _ := c.cfg.Objects.Info(pkg) // unpacking meets that error too
+func (c *Store) packageSize(pkg snapshotstore.ID) int64 {
+	info, _ := c.cfg.Objects.Info(pkg) // an error recurs when the package is unpacked
 	return int64(info.Bytes)
 }
 
-// roomToUnpack lets a package use the services' part of the disk, for its service cannot run without it.
-func (c *Store) roomToUnpack(bytes int64) error {
+// checkRoomToUnpack returns an error if a package does not fit. It may use the space reserved for services, since its service cannot run without it.
+func (c *Store) checkRoomToUnpack(bytes int64) error {
 	if err := disk.RoomFor(c.cfg.Dir, bytes); disk.IsFull(err) && bytes > budget.Small {
 		return fmt.Errorf("not enough disk space to unpack the package: %w; see isonomia df, and free some space", err)
 	}
 	return nil
 }
 
-// evictor belongs to one goroutine.
+// evictor holds the state of the goroutine that frees disk space by evicting old packages and snapshots.
 type evictor struct {
 	*Store
-	ended       time.Time // the last round
+	ended       time.Time // when the last eviction round ended
 	rest        time.Duration
-	index       uint64 // of State before that round
+	index       uint64 // index of State at the start of the last round
 	remoteAgain time.Time
-	failed      map[string]time.Time // when the eviction of a snapshot last did, by its ID
+	failed      map[string]time.Time // when evicting each snapshot last failed, by snapshot ID
 
-	// Bytes, in this round: those that must fit into the budget, that second copies need free, and that stages will soon free.
+	// For the current round: the bytes that must fit into the budget, that second copies need free, and that staging directories will soon free.
 	wanted, forCopies, staged int64
-	// forOthers is the part of forCopies that other nodes' data need, as of the State with the index forOthersAt.
+	// forOthers is the part of forCopies that is needed for other nodes' data, as computed from the State with index forOthersAt.
 	forOthers   int64
 	forOthersAt uint64
 }
 
-// keepRoom makes room on request, and whenever less than budget.Comfort is free.
-func (c *Store) keepRoom(ctx context.Context) {
-	e, look := &evictor{Store: c, failed: map[string]time.Time{}}, time.NewTicker(pressureLook)
+// runEviction frees disk space on request, and whenever less than budget.Comfort is free.
+func (c *Store) runEviction(ctx context.Context) {
+	e, look := &evictor{Store: c, failed: map[string]time.Time{}}, time.NewTicker(diskPressureCheckInterval)
 	defer look.Stop()
 	for {
 		select {
 		case <-ctx.Done():
 			return
 		case q := <-c.wanted:
-			e.round(ctx, q)
+			e.runEvictionRound(ctx, q)
 			close(q.done)
 		case <-look.C:
-			if rested := time.Since(e.ended); rested > idleRest || rested > e.rest && c.cfg.Replica.State().Index != e.index {
-				e.round(ctx, roomRequest{})
+			if rested := time.Since(e.ended); rested > idleEvictionPause || rested > e.rest && c.cfg.Replica.State().Index != e.index {
+				e.runEvictionRound(ctx, roomRequest{})
 			}
 		}
 	}
@@ -132,15 +133,15 @@ func (e *evictor) lacksRoom() bool {
 	return err == nil && !space.ReadOnly && (space.Budget() < e.wanted || space.Free+e.staged < max(budget.Comfort(space.Size), e.forCopies))
 }
 
-// withinReach returns free if old packages could make up for the disk's lack of it, and else 0.
-func (e *evictor) withinReach(s *state.State, free int64) int64 {
+// freeTargetIfReachable returns free if deleting old packages could leave that many bytes free, and 0 otherwise.
+func (e *evictor) freeTargetIfReachable(s *state.State, free int64) int64 {
 	space, err := disk.SpaceAt(e.cfg.Dir)
 	if err != nil || free <= space.Free {
 		return free
 	}
 	for _, old := range plan.OldPackages(s) {
 		if id, err := snapshotstore.ParseID(old.Tree); err == nil {
-			space.Free += e.sizeOf(id)
+			space.Free += e.packageSize(id)
 		}
 	}
 	if free > space.Free {
@@ -149,16 +150,16 @@ func (e *evictor) withinReach(s *state.State, free int64) int64 {
 	return free
 }
 
-func (e *evictor) round(ctx context.Context, q roomRequest) {
+func (e *evictor) runEvictionRound(ctx context.Context, q roomRequest) {
 	s := e.cfg.Replica.State()
 	if s.Index != e.forOthersAt {
-		e.forOthers = e.withinReach(s, facts.FreeToAnnounce(plan.FreeForSecondCopies(s, e.cfg.Node)))
+		e.forOthers = e.freeTargetIfReachable(s, facts.FreeToAnnounce(plan.FreeForSecondCopies(s, e.cfg.Node)))
 		e.forOthersAt = s.Index
 	}
 	if e.forOthers > 0 && e.cfg.AnnounceRoom != nil {
-		defer e.cfg.AnnounceRoom() // else the copy waits for the next announcement, up to a minute
+		defer e.cfg.AnnounceRoom() // otherwise the second copy waits up to a minute for the next announcement of free space
 	}
-	e.forCopies = max(e.forOthers, e.withinReach(s, q.free))
+	e.forCopies = max(e.forOthers, e.freeTargetIfReachable(s, q.free))
 	if e.wanted, e.staged = q.bytes, 0; !e.lacksRoom() || e.cfg.Replica.Leader() == "" {
 		return
 	}
@@ -173,14 +174,14 @@ func (e *evictor) round(ctx context.Context, q roomRequest) {
 		if err != nil {
 			break
 		}
-		if err := step(ctx, s); err != nil && ctx.Err() == nil { // the next may still help
+		if err := step(ctx, s); err != nil && ctx.Err() == nil { // continue, because the next step may still free space
 			e.cfg.Log.Warn("freeing disk space failed", "err", err)
 		}
 	}
-	e.ended, e.rest = time.Now(), min(max(roundRest*time.Since(began), leastRest), mostRest)
+	e.ended, e.rest = time.Now(), min(max(restToWorkRatio*time.Since(began), minEvictionPause), maxEvictionPause)
 }
 
-// dropUnused removes what can be unpacked or built again, and what failed work has left.
+// dropUnused removes data that can be unpacked or built again, and the leftovers of failed work.
 func (e *evictor) dropUnused(ctx context.Context, s *state.State) error {
 	if _, err := e.collectUnpacked(ctx, s, false); err != nil {
 		return err
@@ -188,8 +189,8 @@ func (e *evictor) dropUnused(ctx context.Context, s *state.State) error {
 	if _, err := e.reclaim(ctx, nil); err != nil {
 		return err
 	}
-	since, pinned := e.uploads.underWay(e.cfg.Objects.Now()-snapshotstore.Moment(buildPatience/time.Second), time.Now())
-	s, err := e.newestState(ctx) // as in CollectNow
+	since, pinned := e.uploads.inProgress(e.cfg.Objects.Now()-snapshotstore.Moment(buildProtectionTime/time.Second), time.Now())
+	s, err := e.newestState(ctx) // read State last, as CollectNow does
 	if err != nil {
 		return err
 	}
@@ -198,10 +199,10 @@ func (e *evictor) dropUnused(ctx context.Context, s *state.State) error {
 }
 
 func (e *evictor) evictSnapshots(ctx context.Context, s *state.State) error {
-	e.forCopies = 0 // a second copy is not worth another snapshot's upload
+	e.forCopies = 0 // do not upload one snapshot to a remote only to make room for a second copy of another
 	maps.DeleteFunc(e.failed, func(_ string, at time.Time) bool { return time.Since(at) > plan.BackupEvery })
 	snaps := plan.EvictableSnapshots(s, e.cfg.Node)
-	// A damaged snapshot must not keep all others here.
+	// Try recently failed snapshots last, so that one damaged snapshot does not block all evictions.
 	slices.SortStableFunc(snaps, func(a, b state.Snapshot) int { return e.failed[a.ID].Compare(e.failed[b.ID]) })
 	for _, snap := range snaps {
 		if !e.lacksRoom() || time.Now().Before(e.remoteAgain) {
@@ -215,20 +216,20 @@ func (e *evictor) evictSnapshots(ctx context.Context, s *state.State) error {
 			continue
 		}
 		if err != nil {
-			e.failed[snap.ID], e.remoteAgain = time.Now(), time.Now().Add(remoteRest)
+			e.failed[snap.ID], e.remoteAgain = time.Now(), time.Now().Add(remoteEvictionRetryDelay)
 			return fmt.Errorf("evict snapshot %d of %s: %w", snap.Generation, snap.Service, err)
 		}
 		freed, err := e.reclaim(ctx, nil)
 		if err != nil {
 			return err
 		}
-		e.tell(snap.System, snap.Service, freed, "snapshot %d is now kept on remote %s, and can still be restored", snap.Generation, remote)
+		e.emitEvictionEvent(snap.System, snap.Service, freed, "snapshot %d is now kept on remote %s, and can still be restored", snap.Generation, remote)
 	}
 	return nil
 }
 
 func (e *evictor) evictPackages(ctx context.Context, s *state.State) error {
-	unpacked, err := e.laidOut() // without its objects, a directory would count as the last copy
+	unpacked, err := e.laidOut() // keep packages that are unpacked: without the stored objects, the directory would be the last copy
 	if err != nil {
 		return err
 	}
@@ -245,18 +246,18 @@ func (e *evictor) evictPackages(ctx context.Context, s *state.State) error {
 			return err
 		}
 		if !e.hasRoot(old.Tree) {
-			e.tell(old.System, old.Service, freed, "the package of generation %d was deleted from this node; to roll back to that generation, deploy that version again", old.Generation)
+			e.emitEvictionEvent(old.System, old.Service, freed, "the package of generation %d was deleted from this node; to roll back to that generation, deploy that version again", old.Generation)
 		}
 	}
 	return nil
 }
 
-func (e *evictor) tell(system, service string, freed int64, format string, args ...any) {
+func (e *evictor) emitEvictionEvent(system, service string, freed int64, format string, args ...any) {
 	e.cfg.Emit(api.Event{Kind: api.EventEvicted, System: system, Service: service,
 		Message: fmt.Sprintf("the disk is filling up: %s (%s freed)", fmt.Sprintf(format, args...), units.Bytes(freed))})
 }
 
-// hasRoot does not count as a use of the tree, as HasTree would.
+// hasRoot reports whether the store has a tree's root object. Unlike HasTree, it does not protect the tree from garbage collection.
 func (c *Store) hasRoot(tree string) bool {
 	id, err := snapshotstore.ParseID(tree)
 	if err == nil {
@@ -265,21 +266,21 @@ func (c *Store) hasRoot(tree string) bool {
 	return err == nil
 }
 
-// reclaim frees at once what this node need not have of snapshots, and those of the given packages that are still old.
+// reclaim immediately frees the snapshot data that this node need not keep, and those packages in givenUp that are still old.
 func (c *Store) reclaim(ctx context.Context, givenUp map[string]bool) (freed int64, err error) {
 	return c.cfg.Objects.Reclaim(ctx, func() (snapshotstore.Retained, error) {
-		since, pinned := c.uploads.underWay(c.cfg.Objects.Now(), time.Now())
+		since, pinned := c.uploads.inProgress(c.cfg.Objects.Now(), time.Now())
 		s, err := c.newestState(ctx)
 		if err != nil {
 			return snapshotstore.Retained{}, err
 		}
-		keep := retained(s, c.cfg.Node, givenUp)
+		keep := treesToRetain(s, c.cfg.Node, givenUp)
 		keep.Trees, keep.Since = append(keep.Trees, parseIDs(pinned)...), since
 		return keep, nil
 	})
 }
 
-func retained(s *state.State, node string, givenUp map[string]bool) snapshotstore.Retained {
+func treesToRetain(s *state.State, node string, givenUp map[string]bool) snapshotstore.Retained {
 	whole := neededPackages(s)
 	maps.Copy(whole, buildOutputs(s))
 	var outlines, going []string

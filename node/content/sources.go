@@ -9,10 +9,10 @@ import (
 	"github.com/isonomia-mesh/isonomia/snapshotstore"
 )
 
-// nearFirst is how many nodes of this node's zone are asked before the leader.
-const nearFirst = 2
+// sameZoneSourcesFirst is how many nodes of this node's zone are asked for objects before the leader.
+const sameZoneSourcesFirst = 2
 
-// sources returns the other nodes that are up, in the order in which to ask them; or only one, if that is named.
+// sources returns the other nodes that are up, in the order in which to ask them for objects. If only is set, it returns just that node.
 func (c *Store) sources(only string) []snapshotstore.Source {
 	s := c.cfg.Replica.State()
 	var ids []string
@@ -21,22 +21,22 @@ func (c *Store) sources(only string) []snapshotstore.Source {
 			ids = append(ids, id)
 		}
 	}
-	rand.Shuffle(len(ids), func(a, b int) { ids[a], ids[b] = ids[b], ids[a] }) // or all nodes would ask the same one
+	rand.Shuffle(len(ids), func(a, b int) { ids[a], ids[b] = ids[b], ids[a] }) // spreads the load; otherwise all nodes would ask the same one
 	var out []snapshotstore.Source
-	for _, id := range likelyFirst(s, ids, c.cfg.Node, c.cfg.Replica.Leader(), c.cfg.Replica.Servers()) {
+	for _, id := range sortByLikelihood(s, ids, c.cfg.Node, c.cfg.Replica.Leader(), c.cfg.Replica.Servers()) {
 		out = append(out, source{c.cfg.Peers, id, s.Nodes.At(id).Name})
 	}
 	return out
 }
 
-// Sources returns those of the given nodes that are up, except this one, as sources of objects. nil stands for all.
+// Sources returns a source of objects for each of the given nodes that is up, except this node. A nil list means all nodes.
 func (c *Store) Sources(nodes []string) []snapshotstore.Source {
 	return slices.DeleteFunc(c.sources(""), func(from snapshotstore.Source) bool { return nodes != nil && !slices.Contains(nodes, from.(source).id) })
 }
 
-// likelyFirst orders nodes so that few are asked in vain, which costs a handshake each: a few of self's zone; the leader
-// and the voters, which hold what is deployed; the rest of the zone; all others.
-func likelyFirst(s *state.State, ids []string, self, leader string, servers []raftfsm.Server) []string {
+// sortByLikelihood orders nodes so that few are asked in vain, since each costs a handshake. First come a few nodes of self's zone, then the leader
+// and the voters (which hold all deployed packages), then the rest of the zone, then all others.
+func sortByLikelihood(s *state.State, ids []string, self, leader string, servers []raftfsm.Server) []string {
 	zone := s.Nodes.At(self).Zone()
 	near := func(id string) bool { return zone != "" && s.Nodes.At(id).Zone() == zone }
 	rank := func(id string) int {
@@ -45,7 +45,7 @@ func likelyFirst(s *state.State, ids []string, self, leader string, servers []ra
 	}
 	var first, rest []string
 	for _, id := range slices.SortedStableFunc(slices.Values(ids), func(a, b string) int { return rank(a) - rank(b) }) {
-		if near(id) && len(first) < nearFirst {
+		if near(id) && len(first) < sameZoneSourcesFirst {
 			first = append(first, id)
 		} else {
 			rest = append(rest, id)

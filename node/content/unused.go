@@ -16,15 +16,15 @@ import (
 	"github.com/isonomia-mesh/isonomia/snapshotstore"
 )
 
-// CollectNow removes this node's unused packages and build outputs without waiting for the grace time, and returns
-// them. With dryRun it removes nothing.
+// CollectNow removes this node's unused packages and build outputs without waiting for the grace period, and returns them. With dryRun, it only lists
+// them.
 func (c *Store) CollectNow(ctx context.Context, dryRun bool) api.CollectedPackages {
-	// State is read last: an upload that has ended by now is in it, and one that begins later is after the fence.
+	// Read State last: an upload that has ended by now is in State, and one that starts later is protected by the fence.
 	fence := c.cfg.Objects.Fence()
-	since, pinned := c.uploads.underWay(fence, time.Now())
+	since, pinned := c.uploads.inProgress(fence, time.Now())
 	out := api.CollectedPackages{Node: c.cfg.Replica.State().NodeName(c.cfg.Node), Unused: []api.UnusedPackage{}, Uploading: since < fence}
 	s, err := c.newestState(ctx)
-	if err == nil { // directories go first: the disk may be full, and a pack is copied before it shrinks
+	if err == nil { // delete directories first: the disk may be full, and shrinking a pack needs space for a copy
 		out.Unused, err = c.collectUnpacked(ctx, s, dryRun)
 	}
 	if err == nil {
@@ -38,8 +38,8 @@ func (c *Store) CollectNow(ctx context.Context, dryRun bool) api.CollectedPackag
 	return out
 }
 
-// runFrom returns the packages whose directories a node uses, or will use at once if a deployment fails.
-func runFrom(s *state.State, node string) map[string]bool {
+// packagesInUseOn returns the packages whose unpacked directories a node uses, or will need at once if a deployment is rolled back.
+func packagesInUseOn(s *state.State, node string) map[string]bool {
 	pkgs, old := map[string]bool{}, map[string]bool{}
 	for _, p := range plan.OldPackages(s) {
 		old[p.Tree] = true
@@ -48,7 +48,7 @@ func runFrom(s *state.State, node string) map[string]bool {
 		addPackages(pkgs, inst.Spec)
 	}
 	for _, inst := range s.Specs.Prefix(node + "/") {
-		// A third-party module may be part of the package, and has to delete the state one day.
+		// A Dysnomia package may contain its own module, which is needed to delete the service's data later.
 		if sys := s.Systems.At(inst.System); sys.Settled != sys.Intent && !old[inst.Spec.Package] || inst.Spec.Type == types.Dysnomia {
 			addPackages(pkgs, inst.Spec)
 		}
@@ -56,14 +56,14 @@ func runFrom(s *state.State, node string) map[string]bool {
 	return pkgs
 }
 
-// collectUnpacked removes the directories that nothing runs from. A rollback unpacks them again from the store.
+// collectUnpacked removes the unpacked package directories that no service uses. A rollback unpacks them again from the store.
 func (c *Store) collectUnpacked(ctx context.Context, s *state.State, dryRun bool) ([]api.UnusedPackage, error) {
 	found := []api.UnusedPackage{}
 	pkgs, err := c.laidOut()
 	if err != nil {
 		return found, err
 	}
-	running, kept := runFrom(s, c.cfg.Node), referredOn(s, c.cfg.Node)
+	running, kept := packagesInUseOn(s, c.cfg.Node), referredOn(s, c.cfg.Node)
 	services := map[string]string{}
 	for _, inst := range s.Specs.All() {
 		services[inst.Spec.Package] = inst.Service
@@ -76,12 +76,12 @@ func (c *Store) collectUnpacked(ctx context.Context, s *state.State, dryRun bool
 		}
 		if kept[pkg] {
 			if whole, _ := c.cfg.Objects.HasTree(ctx, id); !whole {
-				continue // the directory may be the last copy
+				continue // the directory may be the last copy of the package
 			}
 		}
-		p := api.UnusedPackage{ID: pkg, Kind: api.PackageUnpacked, Service: services[pkg], Size: sizeOf(c.path(pkg)) + layers.freedBy(c.unpacked, pkg)}
+		p := api.UnusedPackage{ID: pkg, Kind: api.PackageUnpacked, Service: services[pkg], Size: dirSize(c.path(pkg)) + layers.freedBy(c.unpacked, pkg)}
 		if !dryRun {
-			if p.Deleted, err = c.removeUnless(pkg, runFrom); err != nil {
+			if p.Deleted, err = c.removeUnless(pkg, packagesInUseOn); err != nil {
 				return found, fmt.Errorf("remove package %.12s: %w", pkg, err)
 			}
 		}
@@ -93,8 +93,7 @@ func (c *Store) collectUnpacked(ctx context.Context, s *state.State, dryRun bool
 	return found, c.unpacked.Collect()
 }
 
-// sizeOf returns the bytes of the files below dir, as far as they can be read.
-func sizeOf(dir string) (size int64) {
+func dirSize(dir string) (size int64) {
 	_ = fs.WalkDir(os.DirFS(dir), ".", func(_ string, e fs.DirEntry, err error) error {
 		if err == nil && e.Type().IsRegular() {
 			if info, err := e.Info(); err == nil {
@@ -106,8 +105,8 @@ func sizeOf(dir string) (size int64) {
 	return size
 }
 
-// collectStored removes the packages of no kept generation from the store. The record of a build does not keep its
-// output: the build runs again if no node has that.
+// collectStored removes from the store the packages that no kept generation uses. A build record does not protect its output, because the build runs
+// again if no node has that.
 func (c *Store) collectStored(ctx context.Context, s *state.State, pinned []string, since snapshotstore.Moment, dryRun bool) ([]api.UnusedPackage, error) {
 	keep := slices.AppendSeq(pinned, maps.Keys(needed(s)))
 	unused, err := c.cfg.Objects.CollectPackages(ctx, parseIDs(keep), since, dryRun)

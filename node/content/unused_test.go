@@ -79,7 +79,7 @@ func TestCollectNow(t *testing.T) {
 
 func TestUploadsExpire(t *testing.T) {
 	t.Parallel()
-	u, now := newUploads(), time.Now()
+	u, now := newUploadTracker(), time.Now()
 	u.begin("", 1, now) // a client of an earlier release
 	u.end("")
 	u.begin("ann", 2, now)
@@ -90,8 +90,8 @@ func TestUploadsExpire(t *testing.T) {
 		after  time.Duration
 		since  snapshotstore.Moment
 		pinned []string
-	}{{time.Second, 1, []string{"refused"}}, {pinTime, 1, nil}, {Grace, 2, nil}, {Grace + time.Second, 9, nil}} {
-		if since, pinned := u.underWay(9, now.Add(step.after)); since != step.since || !slices.Equal(pinned, step.pinned) {
+	}{{time.Second, 1, []string{"refused"}}, {pinDuration, 1, nil}, {Grace, 2, nil}, {Grace + time.Second, 9, nil}} {
+		if since, pinned := u.inProgress(9, now.Add(step.after)); since != step.since || !slices.Equal(pinned, step.pinned) {
 			t.Errorf("since %d, pinned %q; want %+v", since, pinned, step)
 		}
 	}

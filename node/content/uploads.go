@@ -10,61 +10,60 @@ import (
 	"github.com/isonomia-mesh/isonomia/snapshotstore"
 )
 
-// Bounds of the table of uploads. Clients beyond them count as one without a name.
+// Limits for tracking uploads. Clients beyond them are all tracked as one anonymous client.
 const (
-	maxUploads    = 1000
-	maxUploadName = 64
+	maxTrackedUploads   = 1000
+	maxClientNameLength = 64
 )
 
-// pinTime covers the way of a proposal into State. The pin is renewed while its packages are copied to a second node.
-const pinTime = 2 * holdTimeout
+// pinDuration is how long a proposed deployment's packages are protected before they are in State. Copying them to a second node renews it.
+const pinDuration = 2 * fetchStallTimeout
 
-// uploads records what deployments need before State refers to it, so that CollectNow spares it. An entry lasts for
-// Grace at most: a client may die, and those of earlier releases never say that they are done.
-type uploads struct {
-	mu      sync.Mutex           // guards the maps
-	clients map[string]upload    // by the name that a client chose
-	pinned  map[string]time.Time // trees of a proposal, and when they were asked for
+// uploadTracker records the data that deployments have uploaded but State does not refer to yet, so that CollectNow keeps it. Entries expire after
+// Grace, because a client may die, and clients of earlier releases never report that they are done.
+type uploadTracker struct {
+	mu      sync.Mutex              // guards the maps
+	clients map[string]clientUpload // by the name that the client chose
+	pinned  map[string]time.Time    // trees of proposed deployments, and when each was pinned
 }
 
-type upload struct {
+type clientUpload struct {
 	began snapshotstore.Moment
 	seen  time.Time
 }
 
-func newUploads() *uploads {
-	return &uploads{clients: map[string]upload{}, pinned: map[string]time.Time{}}
+func newUploadTracker() *uploadTracker {
+	return &uploadTracker{clients: map[string]clientUpload{}, pinned: map[string]time.Time{}}
 }
 
-// BeginUpload keeps CollectNow from removing whatever is stored or looked up from now on, until EndUpload of the same
-// client. It may be repeated.
+// BeginUpload keeps CollectNow from removing anything stored or looked up from now until the same client calls EndUpload. It may be repeated.
 func (c *Store) BeginUpload(client string) { c.uploads.begin(client, c.cfg.Objects.Now(), time.Now()) }
 
-// EndUpload says that a client has deployed its packages, or will not.
+// EndUpload ends the protection that BeginUpload gave, because the client has deployed its packages or given up.
 func (c *Store) EndUpload(client string) { c.uploads.end(client) }
 
-func (u *uploads) begin(client string, at snapshotstore.Moment, now time.Time) {
+func (u *uploadTracker) begin(client string, at snapshotstore.Moment, now time.Time) {
 	u.mu.Lock()
 	defer u.mu.Unlock()
 	u.expire(now)
-	if len(u.clients) >= maxUploads || len(client) > maxUploadName {
+	if len(u.clients) >= maxTrackedUploads || len(client) > maxClientNameLength {
 		client = ""
 	}
 	if before, ok := u.clients[client]; ok {
 		at = min(at, before.began)
 	}
-	u.clients[client] = upload{at, now}
+	u.clients[client] = clientUpload{at, now}
 }
 
-func (u *uploads) end(client string) {
+func (u *uploadTracker) end(client string) {
 	u.mu.Lock()
 	defer u.mu.Unlock()
-	if client != "" { // which stands for many
+	if client != "" { // the anonymous entry is shared by many clients, so it only expires
 		delete(u.clients, client)
 	}
 }
 
-func (u *uploads) pin(trees []string, now time.Time) {
+func (u *uploadTracker) pin(trees []string, now time.Time) {
 	u.mu.Lock()
 	defer u.mu.Unlock()
 	u.expire(now)
@@ -73,8 +72,8 @@ func (u *uploads) pin(trees []string, now time.Time) {
 	}
 }
 
-// unpin forgets the trees that s keeps: their proposal is over.
-func (u *uploads) unpin(s *state.State) {
+// unpin forgets the pinned trees that s refers to, because their deployment is now committed.
+func (u *uploadTracker) unpin(s *state.State) {
 	u.mu.Lock()
 	defer u.mu.Unlock()
 	if len(u.pinned) > 0 {
@@ -84,8 +83,8 @@ func (u *uploads) unpin(s *state.State) {
 	}
 }
 
-// underWay returns the beginning of the oldest upload, or latest if that is earlier, and the pinned trees.
-func (u *uploads) underWay(latest snapshotstore.Moment, now time.Time) (snapshotstore.Moment, []string) {
+// inProgress returns when the oldest running upload began (at most latest), and the pinned trees.
+func (u *uploadTracker) inProgress(latest snapshotstore.Moment, now time.Time) (snapshotstore.Moment, []string) {
 	u.mu.Lock()
 	defer u.mu.Unlock()
 	u.expire(now)
@@ -95,7 +94,7 @@ func (u *uploads) underWay(latest snapshotstore.Moment, now time.Time) (snapshot
 	return latest, slices.Collect(maps.Keys(u.pinned))
 }
 
-func (u *uploads) expire(now time.Time) {
-	maps.DeleteFunc(u.clients, func(_ string, c upload) bool { return now.Sub(c.seen) >= Grace })
-	maps.DeleteFunc(u.pinned, func(_ string, at time.Time) bool { return now.Sub(at) >= pinTime })
+func (u *uploadTracker) expire(now time.Time) {
+	maps.DeleteFunc(u.clients, func(_ string, c clientUpload) bool { return now.Sub(c.seen) >= Grace })
+	maps.DeleteFunc(u.pinned, func(_ string, at time.Time) bool { return now.Sub(at) >= pinDuration })
 }

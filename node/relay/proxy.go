@@ -15,32 +15,32 @@ import (
 )
 
 const (
-	firstTable   = 2 * time.Second // how long Run waits for Follow
-	addressCheck = 3 * time.Second
+	firstTableWait       = 2 * time.Second // how long Run waits for the first call of Follow
+	addressCheckInterval = 3 * time.Second
 )
 
-// proxy is what the relay knows of this node's proxy.
-type proxy struct {
-	changed  chan struct{} // capacity 1: sockets has changed
-	outdated chan struct{} // capacity 1
+// proxyState is what the relay knows about this node's proxy process.
+type proxyState struct {
+	changed  chan struct{} // signals that sockets has changed; capacity 1
+	outdated chan struct{} // signals that table has outdated peer addresses; capacity 1
 
-	unreachable sync.Map // bool by node id: what probePeers has found
+	unreachable sync.Map // node id to bool: the results of probePeers
 
-	mu       sync.Mutex // guards what follows
+	mu       sync.Mutex // guards the fields below
 	table    routing.Table
-	followed bool // table came from Follow
+	followed bool // table came from Follow, and not from buildFallbackTable
 	sockets  map[routing.Target]netip.AddrPort
-	agent    string // where the proxy reaches the relay
+	agent    string // the HOST:PORT at which the proxy reaches the relay
 }
 
-func signal(c chan<- struct{}) {
+func notifyNonBlocking(c chan<- struct{}) {
 	select {
 	case c <- struct{}{}:
 	default:
 	}
 }
 
-// Complete returns a table with the addresses that State lacks: those of the peers, and of this agent.
+// Complete returns a copy of the routing table with what State lacks: the addresses and reachability of the other nodes, and this agent's address.
 func (r *Relay) Complete(t routing.Table) routing.Table {
 	if t.IsEmpty() || r.cfg.Addresses == nil {
 		return t
@@ -56,15 +56,16 @@ func (r *Relay) Complete(t routing.Table) routing.Table {
 	return t
 }
 
-// Outdated receives when Complete would give other peers than the last table has.
+// Outdated returns a channel that is signalled when Complete would return different peer data than the last table has.
 func (r *Relay) Outdated() <-chan struct{} { return r.proxy.outdated }
 
-// Follow has the relay go by the proxy's table, and lead shared ports to the proxy's sockets. The agent serves those that have none.
+// Follow makes the relay use the proxy's routing table, and send the connections of shared ports to the given proxy sockets. The agent itself serves
+// a shared port that has no such socket.
 func (r *Relay) Follow(t routing.Table, sockets map[routing.Target]netip.AddrPort) {
 	r.proxy.mu.Lock()
 	defer r.proxy.mu.Unlock()
 	if !r.proxy.followed || !maps.Equal(sockets, r.proxy.sockets) {
-		signal(r.proxy.changed)
+		notifyNonBlocking(r.proxy.changed)
 	}
 	r.proxy.table, r.proxy.sockets, r.proxy.followed = t, maps.Clone(sockets), true
 	r.engine.SetTable(t)
@@ -76,8 +77,8 @@ func (r *Relay) proxySockets() map[routing.Target]netip.AddrPort {
 	return r.proxy.sockets
 }
 
-// buildTable stands in for Follow until that is called.
-func (r *Relay) buildTable(s *state.State, needed bool) {
+// buildFallbackTable builds the routing table from State, until Follow is first called.
+func (r *Relay) buildFallbackTable(s *state.State, needed bool) {
 	r.proxy.mu.Lock()
 	defer r.proxy.mu.Unlock()
 	if !r.proxy.followed && (needed || len(r.proxy.table.Routes) > 0) {
@@ -86,7 +87,7 @@ func (r *Relay) buildTable(s *state.State, needed bool) {
 	}
 }
 
-// serveProxy takes the proxy's connections for the mesh, and watches the addresses of peers, until ctx ends.
+// serveProxy accepts the connections that the local proxy sends through the mesh, and watches the peers' addresses for changes, until ctx ends.
 func (r *Relay) serveProxy(ctx context.Context) {
 	var plain net.ListenConfig
 	plain.SetMultipathTCP(false)
@@ -96,14 +97,14 @@ func (r *Relay) serveProxy(ctx context.Context) {
 		r.proxy.mu.Lock()
 		r.proxy.agent = l.Addr().String()
 		r.proxy.mu.Unlock()
-		signal(r.proxy.outdated)
+		notifyNonBlocking(r.proxy.outdated)
 		r.conns.Go(func() { r.engine.ServeLinks(ctx, l) })
 	}
-	for ; ctx.Err() == nil; wait.For(ctx, addressCheck) {
+	for ; ctx.Err() == nil; wait.For(ctx, addressCheckInterval) {
 		r.probePeers(ctx, r.lastTable())
 		t := r.lastTable()
-		if !maps.EqualFunc(t.Peers, r.Complete(t).Peers, sameWays) {
-			signal(r.proxy.outdated)
+		if !maps.EqualFunc(t.Peers, r.Complete(t).Peers, haveSameReachability) {
+			notifyNonBlocking(r.proxy.outdated)
 		}
 	}
 }
@@ -114,6 +115,6 @@ func (r *Relay) lastTable() routing.Table {
 	return r.proxy.table
 }
 
-func sameWays(a, b routing.Peer) bool {
+func haveSameReachability(a, b routing.Peer) bool {
 	return a.Unreachable == b.Unreachable && slices.Equal(a.Addresses, b.Addresses)
 }

@@ -85,7 +85,7 @@ type Relay struct {
 	arranged chan struct{}    // closed and replaced whenever index is set
 
 	engine   *forward.Forwarder
-	proxy    proxy
+	proxy    proxyState
 	reported atomic.Int64 // when refused connections were last an event, Unix seconds
 	budget   tunnel.Budget
 	sessions sync.Map // *session by the id of its tunnel
@@ -134,8 +134,8 @@ func newRelay(cfg Config, connections int) *Relay {
 			return cfg.Lead != nil && cfg.Lead(ctx, number, to)
 		}
 	}
-	r := &Relay{cfg: cfg, ports: map[string]*port{}, arranged: make(chan struct{}), proxy: proxy{changed: make(chan struct{}, 1), outdated: make(chan struct{}, 1)}}
-	engine := forward.Config{Mesh: r.reach, Dir: cfg.ProxyDir, MaxConnections: connections, AtLimit: r.reportLimit, Log: cfg.Log}
+	r := &Relay{cfg: cfg, ports: map[string]*port{}, arranged: make(chan struct{}), proxy: proxyState{changed: make(chan struct{}, 1), outdated: make(chan struct{}, 1)}}
+	engine := forward.Config{Mesh: r.dialRemoteInstance, Dir: cfg.ProxyDir, MaxConnections: connections, AtLimit: r.reportLimit, Log: cfg.Log}
 	if cfg.Key != nil {
 		engine.Credentials, _ = forward.Credentials(cfg.Key) // whoever gives them to the proxy reports an error
 	}
@@ -153,7 +153,7 @@ func (r *Relay) Run(ctx context.Context, streams net.Listener) error {
 	if r.cfg.Key != nil {
 		server.Go(func() { r.serveProxy(ctx) })
 		if len(forward.SharedTargets(r.cfg.Known())) > 0 { // their clients should not come to the agent meanwhile
-			wait.For(ctx, firstTable, r.proxy.changed)
+			wait.For(ctx, firstTableWait, r.proxy.changed)
 		}
 	}
 	for ctx.Err() == nil {
@@ -202,7 +202,7 @@ func (r *Relay) arrange(ctx context.Context) (again time.Time) {
 	s := r.cfg.Known() // under the lock: never older than the State that Release was called for
 	shared := r.shared.Get(s.Reservations, sharedPorts)
 	wanted, host, sockets := wantedPorts(s, r.cfg.Node, shared), s.ListenHost(r.cfg.Node), r.proxySockets()
-	r.buildTable(s, len(shared) > 0)
+	r.buildFallbackTable(s, len(shared) > 0)
 	published := map[string]state.Publication{}
 	for _, p := range plan.FormerPorts(s, r.cfg.Node) {
 		if r.cfg.RouteFormer != nil && sockets[targetOf(p.Reservation)].IsValid() && reconcile.Relays(s, r.cfg.Node, p.Reservation) {

@@ -534,7 +534,7 @@ func TestOnlySharedPortsAreServed(t *testing.T) {
 	awaitTalk(t, addr).Close()
 	listen(t, w.hosts["b"]+":8000")
 	for _, req := range []request{{verbPlain, "default", "web", "debug", "", ""}, {verbPlain, "default", "none", "http", "", ""}} {
-		if c, err := a.reachThrough(t.Context(), "b", req); err == nil {
+		if c, err := a.requestOverMesh(t.Context(), "b", req); err == nil {
 			c.Close()
 			t.Errorf("%+v was reached", req)
 		}

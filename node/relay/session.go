@@ -13,52 +13,52 @@ import (
 )
 
 const (
-	resumeWithin = 5 * time.Minute       // how long a connection outlasts the silence of the other node
-	firstPause   = 20 * time.Millisecond // between two attempts; it doubles
-	lastPause    = time.Second
+	resumeTimeout     = 5 * time.Minute       // how long a connection survives while the other node is unreachable
+	minReconnectDelay = 20 * time.Millisecond // between two attempts to reconnect; it doubles each time
+	maxReconnectDelay = time.Second
 )
 
-// session keeps a tunnel supplied with streams.
-type session struct {
+// tunnelSession keeps a tunnel connected, by opening a new mesh stream whenever the current one breaks.
+type tunnelSession struct {
 	*tunnel.Tunnel
-	r    *Relay
-	node string        // at the other end
-	ask  request       // what this end sends when it has no stream
-	lost chan struct{} // capacity 1: a stream has ended
+	r                *Relay
+	node             string        // id of the node at the other end
+	reconnectRequest request       // the request that this end sends when it has lost its stream
+	lost             chan struct{} // signals that a stream has ended; capacity 1
 }
 
-// newSession registers a tunnel; the caller must run it. The client's end resumes it. The instance's end only checks
-// that the other still exists, so that the two never replace each other's streams.
-func (r *Relay) newSession(id, node string, socket net.Conn, v verb) *session {
-	s := &session{tunnel.New(socket, &r.budget), r, node, request{verb: v, tunnel: id}, make(chan struct{}, 1)}
+// newSession registers a tunnel; the caller must run it. Only the client's end resumes a broken tunnel. The instance's end just checks that the other
+// end still exists, so that the two never replace each other's streams.
+func (r *Relay) newSession(id, node string, socket net.Conn, v verb) *tunnelSession {
+	s := &tunnelSession{tunnel.New(socket, &r.budget), r, node, request{verb: v, tunnel: id}, make(chan struct{}, 1)}
 	r.sessions.Store(id, s)
 	return s
 }
 
-// run returns when the connection is over.
-func (s *session) run(ctx context.Context, stream net.Conn) {
-	defer s.r.sessions.CompareAndDelete(s.ask.tunnel, s)
+// run forwards the connection, reconnecting as needed, and returns when the connection has ended.
+func (s *tunnelSession) run(ctx context.Context, stream net.Conn) {
+	defer s.r.sessions.CompareAndDelete(s.reconnectRequest.tunnel, s)
 	ctx, cancel := context.WithCancel(ctx)
 	var work sync.WaitGroup
 	defer work.Wait()
 	work.Go(func() { s.Run(ctx); cancel() })
-	for s.Carry(stream); s.restore(ctx); {
+	for s.Carry(stream); s.reconnect(ctx); {
 		wait.Until(ctx, time.Time{}, s.lost)
 	}
-	if !s.Carried() { // otherwise Run is telling the other end
+	if !s.Carried() { // with a stream, Run is still sending the reset to the other end
 		s.Abort()
 	}
 }
 
-func (s *session) carry(stream net.Conn) {
+func (s *tunnelSession) useStream(stream net.Conn) {
 	s.Carry(stream)
-	signal(s.lost)
+	notifyNonBlocking(s.lost)
 }
 
-// restore reports whether the tunnel got another stream.
-func (s *session) restore(ctx context.Context) bool {
-	end := time.Now().Add(resumeWithin)
-	for pause := firstPause; time.Now().Before(end); pause = min(2*pause, lastPause) {
+// reconnect tries to get a new stream for the tunnel, for up to resumeTimeout, and reports whether it did.
+func (s *tunnelSession) reconnect(ctx context.Context) bool {
+	end := time.Now().Add(resumeTimeout)
+	for pause := minReconnectDelay; time.Now().Before(end); pause = min(2*pause, maxReconnectDelay) {
 		select {
 		case <-s.Done():
 			return false
@@ -70,39 +70,39 @@ func (s *session) restore(ctx context.Context) bool {
 		if s.Carried() {
 			return true
 		}
-		stream, err := s.r.reachThrough(ctx, s.node, s.ask)
+		stream, err := s.r.requestOverMesh(ctx, s.node, s.reconnectRequest)
 		switch {
 		case errors.Is(err, errNoTunnel), errors.Is(err, errMalformed):
 			return false
 		case err != nil && !s.r.cfg.Known().IsMember(s.node):
 			return false
 		case err != nil:
-		case s.ask.verb == verbCheck:
+		case s.reconnectRequest.verb == verbCheck:
 			_ = stream.Close()
 		default:
-			s.carry(stream)
+			s.useStream(stream)
 			return true
 		}
 	}
 	return false
 }
 
-// serveSession answers a request about an open tunnel.
+// serveSession answers another node's request to resume or check an open tunnel.
 func (r *Relay) serveSession(c net.Conn, req request) error {
 	stored, _ := r.sessions.Load(req.tunnel)
-	s, ok := stored.(*session)
-	if !ok || s.node != peerOf(c) {
+	s, ok := stored.(*tunnelSession)
+	if !ok || s.node != peerNodeID(c) {
 		return errNoTunnel
 	}
 	if forward.Agree(c); req.verb == verbResume {
-		s.carry(c)
+		s.useStream(c)
 	}
 	_ = c.Close()
 	return nil
 }
 
-// peerOf returns the node at the other end of a stream of the mesh.
-func peerOf(c net.Conn) string {
+// peerNodeID returns the id of the node at the other end of a mesh stream, or "" if c is not one.
+func peerNodeID(c net.Conn) string {
 	if stream, ok := c.(interface{ PeerID() string }); ok {
 		return stream.PeerID()
 	}

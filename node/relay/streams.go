@@ -16,42 +16,42 @@ import (
 	"github.com/isonomia-mesh/isonomia/node/internal/net/forward"
 )
 
-// opened is a tunnel that the other node has agreed to, and that has no client yet.
-type opened struct {
+// openedTunnel is a tunnel that the other node has accepted, and that is not attached to a client yet. It implements forward.Stream.
+type openedTunnel struct {
 	r        *Relay
 	id, node string
 	stream   net.Conn
 }
 
-func (o opened) Join(ctx context.Context, client net.Conn) {
+func (o openedTunnel) Join(ctx context.Context, client net.Conn) {
 	o.r.newSession(o.id, o.node, client, verbResume).run(ctx, o.stream)
 }
 
-func (o opened) Reset() { splice.Reset(o.stream) }
+func (o openedTunnel) Reset() { splice.Reset(o.stream) }
 
-// reach connects to another node's upstream through its agent, in a way that its release knows.
-func (r *Relay) reach(ctx context.Context, to forward.Request) (forward.Stream, error) {
+// dialRemoteInstance connects to an instance on another node through that node's agent, with the newest protocol that the node's release knows.
+func (r *Relay) dialRemoteInstance(ctx context.Context, to forward.Request) (forward.Stream, error) {
 	s := r.cfg.Known()
 	req := request{verb: verbRoute, route: to.String(), system: to.Target.System, service: to.Target.Service, port: to.Target.Port, tunnel: rand.Text()}
 	if s.Version < state.NetworkVersion && !to.Datagrams {
 		req.verb = verbOpen
-		if inst, ok := sharing(s, to.Node, to.Target); ok && s.Nodes.At(to.Node).Away > 0 { // only its keeper runs
+		if inst, ok := instanceWithSharedPort(s, to.Node, to.Target); ok && s.Nodes.At(to.Node).Away > 0 { // the node's agent is away and only its keeper runs, so dial the port directly
 			d := net.Dialer{Timeout: dialPatience}
 			c, err := d.DialContext(ctx, "tcp", net.JoinHostPort(s.AnnouncedHost(inst), strconv.Itoa(inst.Spec.Ports[req.port])))
 			return forward.Plain{Conn: c}, err
 		}
 	}
-	c, err := r.reachThrough(ctx, to.Node, req)
+	c, err := r.requestOverMesh(ctx, to.Node, req)
 	if req.verb == verbOpen && errors.Is(err, errMalformed) {
 		req.verb = verbPlain
-		c, err = r.reachThrough(ctx, to.Node, req)
+		c, err = r.requestOverMesh(ctx, to.Node, req)
 		return forward.Plain{Conn: c}, err
 	}
-	return opened{r, req.tunnel, to.Node, c}, err
+	return openedTunnel{r, req.tunnel, to.Node, c}, err
 }
 
-// sharing returns an instance on a node for which the target is a shared port.
-func sharing(s *state.State, node string, target routing.Target) (state.InstanceSpec, bool) {
+// instanceWithSharedPort returns an instance on node for which the target is a shared port.
+func instanceWithSharedPort(s *state.State, node string, target routing.Target) (state.InstanceSpec, bool) {
 	all := s.ServiceInstances(target.System, target.Service)
 	i := slices.IndexFunc(all, func(r state.Instance) bool { return r.Node == node && r.Spec.Scopes[target.Port] == state.PortShared })
 	if i < 0 {
@@ -60,7 +60,7 @@ func sharing(s *state.State, node string, target routing.Target) (state.Instance
 	return all[i].InstanceSpec, true
 }
 
-func (r *Relay) reachThrough(ctx context.Context, node string, req request) (net.Conn, error) {
+func (r *Relay) requestOverMesh(ctx context.Context, node string, req request) (net.Conn, error) {
 	ctx, cancel := context.WithTimeout(ctx, dialPatience)
 	defer cancel()
 	c, err := r.cfg.Dial(ctx, node)
@@ -79,7 +79,7 @@ func (r *Relay) reachThrough(ctx context.Context, node string, req request) (net
 	return c, nil
 }
 
-// serve answers other nodes' relays until ctx ends.
+// serve accepts the streams of other nodes' relays until ctx ends.
 func (r *Relay) serve(ctx context.Context, l net.Listener) {
 	stop := context.AfterFunc(ctx, func() { _ = l.Close() })
 	defer stop()
@@ -89,7 +89,7 @@ func (r *Relay) serve(ctx context.Context, l net.Listener) {
 			return
 		}
 		r.conns.Go(func() {
-			if err := r.serveOne(ctx, c); err != nil {
+			if err := r.serveStream(ctx, c); err != nil {
 				r.cfg.Log.Debug("cannot accept a connection that another node relays to a service", "err", err)
 				forward.Refuse(c, err)
 			}
@@ -97,8 +97,8 @@ func (r *Relay) serve(ctx context.Context, l net.Listener) {
 	}
 }
 
-// serveOne serves a stream to its end, or returns why it is refused.
-func (r *Relay) serveOne(ctx context.Context, c net.Conn) error {
+// serveStream serves one stream from another node until it ends, or returns why it is refused.
+func (r *Relay) serveStream(ctx context.Context, c net.Conn) error {
 	_ = c.SetDeadline(time.Now().Add(2 * dialPatience))
 	req, err := readRequest(c)
 	if err != nil {
@@ -113,12 +113,12 @@ func (r *Relay) serveOne(ctx context.Context, c net.Conn) error {
 			return err
 		}
 	default:
-		if _, ok := sharing(r.cfg.Known(), r.cfg.Node, to.Target); !ok {
+		if _, ok := instanceWithSharedPort(r.cfg.Known(), r.cfg.Node, to.Target); !ok {
 			return fmt.Errorf("no instance of %s/%s on this node has a shared port %q", req.system, req.service, req.port)
 		}
 	}
-	from := peerOf(c)
-	if from == "" { // not a stream of the mesh: whoever gave Run the listener vouches for it
+	from := peerNodeID(c)
+	if from == "" { // not a mesh stream, so it is trusted like the caller that gave Run the listener
 		from = r.cfg.Node
 	}
 	return r.engine.Receive(ctx, from, to, func(ctx context.Context, instance net.Conn, done func()) {
@@ -128,7 +128,7 @@ func (r *Relay) serveOne(ctx context.Context, c net.Conn) error {
 			splice.Join(ctx, instance, c)
 			return
 		}
-		s := r.newSession(req.tunnel, peerOf(c), instance, verbCheck)
+		s := r.newSession(req.tunnel, peerNodeID(c), instance, verbCheck)
 		forward.Agree(c)
 		s.run(ctx, c)
 	})

@@ -10,10 +10,10 @@ import (
 	"github.com/isonomia-mesh/isonomia/internal/net/routing"
 )
 
-const probePatience = 1500 * time.Millisecond // outlasts one lost SYN
+const probeTimeout = 1500 * time.Millisecond // long enough to survive one lost SYN
 
-// probePeers finds the nodes with instances that neither the mesh nor TCP reaches. State cannot tell: the services of a node
-// that is down may run on without their agent, and without a quorum no node is down.
+// probePeers finds the nodes with instances that neither the mesh nor TCP can reach. State cannot tell: the services of a node that is marked down
+// may keep running without their agent, and without a quorum no node is marked down.
 func (r *Relay) probePeers(ctx context.Context, t routing.Table) {
 	if r.cfg.Alive == nil {
 		return
@@ -46,7 +46,7 @@ func (r *Relay) isUnreachable(id string) bool {
 }
 
 func acceptsTCP(ctx context.Context, addresses []string) bool {
-	ctx, cancel := context.WithTimeout(ctx, probePatience)
+	ctx, cancel := context.WithTimeout(ctx, probeTimeout)
 	defer cancel()
 	var accepted atomic.Bool
 	var dials sync.WaitGroup

@@ -1,2 +1,2 @@
-// Package diskwatch times the writes to a disk, so that a node with a sick disk does not lead.
+// Package diskwatch measures how long writes to a disk take, so that a node with a slow or failing disk does not act as the Raft leader.
 package diskwatch

@@ -1,3 +1,3 @@
-// Package voting decides which nodes are raft servers and which of these vote. It is pure: package raftfsm carries out
-// the actions that Shape returns, one after the other.
+// Package voting decides which nodes are Raft servers and which of those vote. It has no side effects: package raftfsm carries out the actions that
+// Shape returns, one after the other.
 package voting

@@ -31,7 +31,7 @@ func ExportPart(ctx context.Context, trees *tree.Reader, root tree.ID, path stri
 	}
 	buf := bufio.NewWriterSize(w, 256<<10)
 	x := &exporter{trees: trees, ctx: ctx, w: tar.NewWriter(buf)}
-	if err := x.part(top, path); err != nil {
+	if err := x.exportSubtree(top, path); err != nil {
 		return err
 	}
 	if err := x.w.Close(); err != nil {

@@ -9,12 +9,12 @@ import (
 	"github.com/isonomia-mesh/isonomia/snapshotstore/tree"
 )
 
-// ErrNoPath means that a snapshot lacks the part that was asked for.
+// ErrNoPath means that the requested path does not exist in a snapshot.
 var ErrNoPath = errors.New("the snapshot has no such file or directory")
 
-// part writes one entry below top with all that is in it, after the directories that lead to it.
-func (x *exporter) part(top *tree.Entry, name string) error {
-	way, err := x.wayTo(top, name)
+// exportSubtree writes the entry at the path name with everything inside it, preceded by its parent directories.
+func (x *exporter) exportSubtree(top *tree.Entry, name string) error {
+	way, err := x.entriesAlongPath(top, name)
 	if err != nil {
 		return err
 	}
@@ -27,9 +27,9 @@ func (x *exporter) part(top *tree.Entry, name string) error {
 	}
 	return x.trees.Walk(x.ctx, at, way[len(way)-1], func(path string, e *tree.Entry) error {
 		if leadsOut := e.Kind == tree.HardLink && at != "." && !strings.HasPrefix(e.Target, at+"/"); leadsOut {
-			file, err := x.wayTo(top, e.Target)
+			file, err := x.entriesAlongPath(top, e.Target)
 			if err != nil {
-				return fmt.Errorf("the hard link %q: %s", path, err.Error()) // not ErrNoPath: a part has been written
+				return fmt.Errorf("the hard link %q: %s", path, err.Error()) // do not wrap ErrNoPath, because some output has already been written
 			}
 			e = file[len(file)-1]
 		}
@@ -37,11 +37,11 @@ func (x *exporter) part(top *tree.Entry, name string) error {
 	})
 }
 
-// wayTo returns top, and an entry for each element of a path.
-func (x *exporter) wayTo(top *tree.Entry, name string) ([]*tree.Entry, error) {
+// entriesAlongPath returns top, followed by the entry for each element of the path name.
+func (x *exporter) entriesAlongPath(top *tree.Entry, name string) ([]*tree.Entry, error) {
 	way := []*tree.Entry{top}
 	for element := range strings.FieldsFuncSeq(path.Clean("/"+name), func(r rune) bool { return r == '/' }) {
-		next, err := x.child(way[len(way)-1], element)
+		next, err := x.findChild(way[len(way)-1], element)
 		if err != nil {
 			return nil, fmt.Errorf("%.200q: %w", name, err)
 		}
@@ -50,7 +50,7 @@ func (x *exporter) wayTo(top *tree.Entry, name string) ([]*tree.Entry, error) {
 	return way, nil
 }
 
-func (x *exporter) child(dir *tree.Entry, name string) (*tree.Entry, error) {
+func (x *exporter) findChild(dir *tree.Entry, name string) (*tree.Entry, error) {
 	if dir.Kind == tree.Dir {
 		for e, err := range x.trees.Entries(x.ctx, dir, tree.Snapshot) {
 			if err != nil || e.Name == name {

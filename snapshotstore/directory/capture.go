@@ -9,21 +9,21 @@ import (
 	"github.com/isonomia-mesh/isonomia/snapshotstore/tree"
 )
 
-// Captured is a directory as it was at one moment. It no longer depends on that directory.
+// Captured is a copy of a directory as it was at one moment. Later changes to the directory do not affect it.
 type Captured struct {
 	scan *scan
 	top  *item
 }
 
-// Capture is the part of a snapshot's Scan for which the writers must stand still. It lists the entries. Of the files
-// that the cache does not know, it clones the large ones if it can, and reads the others. The caller must call Close.
+// Capture does the part of a snapshot's Scan during which the directory's writers must be paused. It lists all entries. Of the files that are not in
+// the scan cache, it clones the large ones (reflink) if it can, and reads the others. The caller must call Close.
 //
 // It writes no cache, and so need not sync the file system.
 func Capture(ctx context.Context, dir string, objects *tree.Writer, opts ScanOptions) (*Captured, error) {
 	opts.Next = nil
 	s := newScan(ctx, objects, opts)
-	s.clones = newClones(dir, opts)
-	s.listed = paged.NewLog(cmp.Or(opts.TempDir, s.clones.dir), listingMemory)
+	s.clones = newCloneSet(dir, opts)
+	s.listed = paged.NewLog(cmp.Or(opts.TempDir, s.clones.dir), listingMemoryBytes)
 	c := &Captured{scan: s}
 	var err error
 	if c.top, err = s.top(dir); err != nil {
@@ -33,13 +33,13 @@ func Capture(ctx context.Context, dir string, objects *tree.Writer, opts ScanOpt
 	return c, nil
 }
 
-// Changed is Scanned.Changed.
+// Changed returns the number of files that changed while they were being read: see Scanned.Changed.
 func (c *Captured) Changed() uint64 { return c.scan.changed.Load() }
 
-// Finish reads the clones and makes the objects of the directories.
+// Finish reads the cloned files, and creates the tree objects for the directories.
 func (c *Captured) Finish(ctx context.Context) (Scanned, error) {
 	c.scan.ctx = ctx
-	if err := c.scan.complete(c.top, "."); err != nil {
+	if err := c.scan.finishCapturedEntry(c.top, "."); err != nil {
 		return Scanned{}, err
 	}
 	return c.scan.result(c.top), nil
@@ -52,58 +52,58 @@ func (c *Captured) Close() {
 }
 
 const (
-	listingMemory = 4 << 20  // bytes of encoded entries that a capture keeps in memory
-	listingPiece  = 32 << 10 // bytes of them that are put aside together
+	listingMemoryBytes  = 4 << 20  // encoded entries that a capture keeps in memory
+	listingSegmentBytes = 32 << 10 // encoded entries that are written to the log as one piece
 )
 
-// listing has the entries of a captured directory, in order. The complete ones are encoded, for there may be millions.
-type listing struct {
-	pieces []piece
-	rest   []byte // the entries after the last piece
+// capturedListing has the entries of a captured directory, in order. Finished entries are stored encoded, because there may be millions.
+type capturedListing struct {
+	pieces []listingSegment
+	rest   []byte // the encoded entries after the last piece
 }
 
-// piece is a directory, a cloned file, or some complete entries.
-type piece struct {
-	open    *item // nil for complete entries
-	encoded int64 // where those are in scan.listed
+// listingSegment is either one unfinished entry (a directory or cloned file), or a run of finished, encoded entries.
+type listingSegment struct {
+	open    *item // nil for a run of finished entries
+	encoded int64 // offset of the finished entries in scan.listed
 }
 
-func (l *listing) add(x *item, listed *paged.Log) {
+func (l *capturedListing) add(x *item, listed *paged.Log) {
 	if x.listing != nil || x.clone != nil {
-		l.putAside(listed)
-		l.pieces = append(l.pieces, piece{open: new(*x)})
-	} else if l.rest = tree.AppendEntry(l.rest, tree.Snapshot, &x.Entry); len(l.rest) > listingPiece {
-		l.putAside(listed)
+		l.flushToLog(listed)
+		l.pieces = append(l.pieces, listingSegment{open: new(*x)})
+	} else if l.rest = tree.AppendEntry(l.rest, tree.Snapshot, &x.Entry); len(l.rest) > listingSegmentBytes {
+		l.flushToLog(listed)
 	}
 }
 
-func (l *listing) putAside(listed *paged.Log) {
+func (l *capturedListing) flushToLog(listed *paged.Log) {
 	if len(l.rest) > 0 {
-		l.pieces = append(l.pieces, piece{encoded: listed.Append(l.rest)})
+		l.pieces = append(l.pieces, listingSegment{encoded: listed.Append(l.rest)})
 		l.rest = nil
 	}
 }
 
-// complete gives an open entry its content.
-func (s *scan) complete(x *item, rel string) (err error) {
+// finishCapturedEntry reads the content of a captured directory or cloned file.
+func (s *scan) finishCapturedEntry(x *item, rel string) (err error) {
 	if err := s.ctx.Err(); err != nil {
 		return err
 	}
 	if x.clone != nil {
-		defer x.clone.Close() // while it exists, the program's overwrites take room
+		defer x.clone.Close() // while the clone exists, the service's overwrites use extra disk space
 		s.objects.Workers.Do(func() { err = s.chunks(x.clone, x) })
 		return err
 	}
 	entries := s.objects.Dir()
 	for _, p := range x.listing.pieces {
 		if p.open == nil {
-			if err := s.addEncoded(entries, p.encoded); err != nil {
+			if err := s.addEncodedEntries(entries, p.encoded); err != nil {
 				return err
 			}
 			continue
 		}
 		path := tree.Join(rel, p.open.Name)
-		if err := s.complete(p.open, path); err != nil {
+		if err := s.finishCapturedEntry(p.open, path); err != nil {
 			return tree.At(path, err)
 		}
 		if err := entries.Add(&p.open.Entry, p.open.content); err != nil {
@@ -114,7 +114,7 @@ func (s *scan) complete(x *item, rel string) (err error) {
 	return err
 }
 
-func (s *scan) addEncoded(to *tree.DirWriter, at int64) error {
+func (s *scan) addEncodedEntries(to *tree.DirWriter, at int64) error {
 	encoded, err := s.listed.At(at)
 	if err != nil {
 		return err

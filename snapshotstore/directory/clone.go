@@ -11,16 +11,16 @@ import (
 )
 
 const (
-	leastClone = 8 << 20 // bytes: a clone waits for the file's dirty pages, so a smaller file is read sooner
-	maxClones  = 512     // each is an open file
-	// noCopyOnWrite is chattr's C. btrfs clones only between files that agree in it.
+	minCloneBytes = 8 << 20 // cloning waits for the file's dirty pages, so reading a smaller file is faster
+	maxClones     = 512     // each clone holds a file descriptor
+	// noCopyOnWrite is the file attribute C of chattr. btrfs clones only between files that both have it or both lack it.
 	noCopyOnWrite = 0x00800000
 )
 
-// clones are copies of files that share their blocks. They have no names, so the kernel frees them after any crash.
-type clones struct {
+// cloneSet holds reflink copies of files, which share the originals' blocks. They are unnamed, so the kernel frees them after any crash.
+type cloneSet struct {
 	dir    string
-	enough uint64 // free bytes for any number of them
+	enough uint64 // free bytes that suffice for any number of clones
 
 	mu          sync.Mutex
 	files       []*os.File
@@ -29,18 +29,18 @@ type clones struct {
 	unsupported bool
 }
 
-func newClones(of string, opts ScanOptions) *clones {
-	return &clones{dir: filepath.Dir(of), enough: cmp.Or(opts.RoomToClone, math.MaxUint64)} // not inside, where a program may watch for new files
+func newCloneSet(of string, opts ScanOptions) *cloneSet {
+	return &cloneSet{dir: filepath.Dir(of), enough: cmp.Or(opts.RoomToClone, math.MaxUint64)} // use the parent, because a program may watch the directory itself for new files
 }
 
-// hasRoomFor reports whether one more file may be cloned. onDisk is any open file of its file system.
-func (c *clones) hasRoomFor(onDisk *os.File, st *fileStat) bool {
-	return !c.unsupported && c.count < maxClones && canRewrite(onDisk, min(c.bytes+st.allocated, c.enough))
+// hasRoomFor reports whether one more file may be cloned. onDisk is any open file on the same file system.
+func (c *cloneSet) hasRoomFor(onDisk *os.File, st *fileStat) bool {
+	return !c.unsupported && c.count < maxClones && hasFreeSpace(onDisk, min(c.bytes+st.allocated, c.enough))
 }
 
-// of returns a clone of a file, or nil if the file has to be read. A nil clones makes none.
-func (c *clones) of(f *os.File, st *fileStat) *os.File {
-	if c == nil || st.allocated < leastClone {
+// tryClone returns a reflink clone of a file, or nil if the file must be read instead. It always returns nil if c is nil.
+func (c *cloneSet) tryClone(f *os.File, st *fileStat) *os.File {
+	if c == nil || st.allocated < minCloneBytes {
 		return nil
 	}
 	c.mu.Lock()
@@ -53,7 +53,7 @@ func (c *clones) of(f *os.File, st *fileStat) *os.File {
 		c.unsupported = true
 		return nil
 	}
-	if err := shareBlocks(int(clone.Fd()), int(f.Fd())); err != nil {
+	if err := reflinkFile(int(clone.Fd()), int(f.Fd())); err != nil {
 		clone.Close()
 		c.unsupported = err == unix.EOPNOTSUPP
 		return nil
@@ -64,21 +64,21 @@ func (c *clones) of(f *os.File, st *fileStat) *os.File {
 	return clone
 }
 
-func shareBlocks(to, from int) error {
+func reflinkFile(to, from int) error {
 	if flags, err := unix.IoctlGetUint32(from, unix.FS_IOC_GETFLAGS); err == nil && flags&noCopyOnWrite != 0 {
-		_ = unix.IoctlSetPointerInt(to, unix.FS_IOC_SETFLAGS, noCopyOnWrite) // else the clone fails
+		_ = unix.IoctlSetPointerInt(to, unix.FS_IOC_SETFLAGS, noCopyOnWrite) // the clone fails unless both files have this flag
 	}
 	return retry(func() error { return unix.IoctlFileClone(to, from) })
 }
 
-// canRewrite reports whether the disk of f has room for so many bytes. Overwriting a shared block takes a new one, and a
-// database does not expect that to fail.
-func canRewrite(f *os.File, bytes uint64) bool {
+// hasFreeSpace reports whether the file system of f has the given bytes free. Overwriting a cloned block allocates a new block, and a database does
+// not expect an overwrite to fail.
+func hasFreeSpace(f *os.File, bytes uint64) bool {
 	var disk unix.Statfs_t
 	return unix.Fstatfs(int(f.Fd()), &disk) == nil && disk.Bavail*uint64(disk.Bsize) > bytes
 }
 
-func (c *clones) close() {
+func (c *cloneSet) close() {
 	for _, f := range c.files {
 		f.Close()
 	}

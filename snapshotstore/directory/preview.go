@@ -15,47 +15,46 @@ import (
 )
 
 const (
-	// busyWindow is how lately a file must have changed to count as being written.
-	busyWindow = 5 * time.Second
-	// A Workload has between maxSamples/2 and maxSamples, unless it is small.
+	// recentWriteWindow is how recently a file must have changed to count as being actively written.
+	recentWriteWindow = 5 * time.Second
+	// A Workload keeps between maxSamples/2 and maxSamples sample positions, unless it is small.
 	maxSamples  = 8
 	sampleBytes = 4 << 20
 )
 
-// Preview is what a snapshot of a directory would have to read.
+// Preview estimates how much a snapshot of a directory would have to read.
 type Preview struct {
-	Entries, Bytes uint64 // holes do not count
-	// Grown is by how many bytes the changed files exceed their size in the cache. The rest may replace chunks one by one.
+	Entries, Bytes uint64 // Bytes excludes holes in sparse files
+	// Grown is how many bytes the changed files have grown since the last scan. Their other changes may only replace existing chunks.
 	Grown   uint64
-	Partial bool          // the walk was ended early
-	Walk    time.Duration // that it took
-	// Changed are the files that the cache does not know as they are. Uncloned are those of them that a Capture
-	// would read. Busy are those of Uncloned that are being written.
+	Partial bool          // the directory walk was stopped early
+	Walk    time.Duration // how long the directory walk took
+	// Changed has the files that differ from the scan cache. Uncloned has the changed files that Capture would read rather than clone. Busy has the
+	// uncloned files that are being actively written.
 	Changed, Uncloned, Busy Workload
 }
 
-// Workload is some files of a directory.
+// Workload is the number and size of some files in a directory, with sample positions for measuring how fast they can be read.
 type Workload struct {
 	Files, Bytes uint64
 
 	dir     string
-	samples []sample // one for each stride of the bytes
+	samples []samplePosition // one sample for every stride bytes
 	stride  uint64
-	next    uint64 // the byte of the next sample
+	next    uint64 // the byte count at which the next sample is taken
 }
 
-type sample struct {
+type samplePosition struct {
 	path   string
 	offset uint64
 }
 
-// PreviewOf compares a directory with the cache in opts, and reads no file. It ends early after maxEntries, or when
-// the deadline has passed.
+// PreviewOf compares a directory with the scan cache in opts, without reading any file. It stops early after maxEntries, or at the deadline.
 func PreviewOf(ctx context.Context, dir string, objects *tree.Writer, opts ScanOptions, maxEntries uint64, deadline time.Time) (Preview, error) {
 	opts.Next = nil
 	opts.Has = func(*tree.Entry) bool { return true }
 	s := newScan(ctx, objects, opts)
-	p := &previewing{maxEntries: maxEntries, deadline: deadline, busySince: tree.TimeOf(opts.Now.Add(-busyWindow)), clones: newClones(dir, opts)}
+	p := &previewWalk{maxEntries: maxEntries, deadline: deadline, busySince: tree.TimeOf(opts.Now.Add(-recentWriteWindow)), clones: newCloneSet(dir, opts)}
 	for _, w := range []*Workload{&p.Changed, &p.Uncloned, &p.Busy} {
 		w.dir = dir
 		w.stride = sampleBytes
@@ -64,27 +63,27 @@ func PreviewOf(ctx context.Context, dir string, objects *tree.Writer, opts ScanO
 	began := time.Now()
 	_, err := s.top(dir)
 	p.Walk = time.Since(began)
-	if p.Partial = errors.Is(err, errEnoughSeen); p.Partial {
+	if p.Partial = errors.Is(err, errPreviewLimitReached); p.Partial {
 		err = nil
 	}
 	return p.Preview, err
 }
 
-var errEnoughSeen = errors.New("enough files were seen")
+var errPreviewLimitReached = errors.New("enough files were seen")
 
-// previewing is one call of PreviewOf.
-type previewing struct {
+// previewWalk is the state of one call of PreviewOf.
+type previewWalk struct {
 	Preview
 	maxEntries uint64
 	deadline   time.Time
 	busySince  tree.Time
-	clones     *clones
+	clones     *cloneSet
 }
 
-// add counts an entry of a directory.
-func (p *previewing) add(dir *os.File, rel string, x *item) error {
+// add counts one directory entry in the preview.
+func (p *previewWalk) add(dir *os.File, rel string, x *item) error {
 	if p.Entries++; p.Entries > p.maxEntries || p.Entries%atOnce == 0 && time.Now().After(p.deadline) {
-		return errEnoughSeen
+		return errPreviewLimitReached
 	}
 	if x.Kind != tree.File {
 		return nil
@@ -108,7 +107,7 @@ func (p *previewing) add(dir *os.File, rel string, x *item) error {
 	return nil
 }
 
-// add takes samples at equal distances. When there are too many, it doubles the distance.
+// add counts a file, and picks sample positions at equal byte intervals. When there are too many samples, it doubles the interval.
 func (w *Workload) add(path string, st *fileStat) {
 	w.Files++
 	w.Bytes += min(st.size, st.allocated)
@@ -120,12 +119,12 @@ func (w *Workload) add(path string, st *fileStat) {
 			w.samples = w.samples[:maxSamples/2]
 			w.stride *= 2
 		}
-		// An offset that is the same each time would be in the page cache, however slow the disk is.
-		w.samples = append(w.samples, sample{path, rand.Uint64N(max(st.size, sampleBytes) - sampleBytes + 1)})
+		// Use a random offset, because a fixed one would be in the page cache and hide a slow disk.
+		w.samples = append(w.samples, samplePosition{path, rand.Uint64N(max(st.size, sampleBytes) - sampleBytes + 1)})
 	}
 }
 
-// Sample calls each for up to eight parts of the files, of up to 4 MiB. Files that cannot be opened are passed over.
+// Sample calls each with up to eight sections of the files, of up to 4 MiB each. Files that cannot be opened are skipped.
 func (w *Workload) Sample(each func(io.Reader)) {
 	root, err := os.OpenRoot(w.dir)
 	if err != nil {
@@ -140,9 +139,9 @@ func (w *Workload) Sample(each func(io.Reader)) {
 	}
 }
 
-// wouldClone is clones.of without the clone. It keeps the same account.
-func (c *clones) wouldClone(dir *os.File, st *fileStat) bool {
-	if st.allocated < leastClone || !c.hasRoomFor(dir, st) {
+// wouldClone reports whether tryClone would clone the file, and counts it against the same limits without cloning it.
+func (c *cloneSet) wouldClone(dir *os.File, st *fileStat) bool {
+	if st.allocated < minCloneBytes || !c.hasRoomFor(dir, st) {
 		return false
 	}
 	if c.count == 0 && !canClone(c.dir) {
@@ -154,7 +153,7 @@ func (c *clones) wouldClone(dir *os.File, st *fileStat) bool {
 	return true
 }
 
-// canClone tries it with empty files, because the clone of a real one waits for its dirty pages.
+// canClone reports whether dir's file system supports reflinks. It tests with empty files, because cloning a real file waits for its dirty pages.
 func canClone(dir string) bool {
 	var pair [2]int
 	for i := range pair {
@@ -165,5 +164,5 @@ func canClone(dir string) bool {
 		defer f.Close()
 		pair[i] = int(f.Fd())
 	}
-	return shareBlocks(pair[0], pair[1]) == nil
+	return reflinkFile(pair[0], pair[1]) == nil
 }

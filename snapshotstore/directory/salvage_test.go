@@ -13,7 +13,7 @@ type badBlock struct{ err error }
 
 func (f badBlock) ReadAt(b []byte, at int64) (int, error) {
 	for i := range b {
-		if (at+int64(i))/salvageBlock == 1 {
+		if (at+int64(i))/salvageBlockSize == 1 {
 			return i, f.err
 		}
 		b[i] = 1
@@ -25,15 +25,15 @@ func TestSalvageReadsAroundABadBlock(t *testing.T) {
 	t.Parallel()
 	const from = 100
 	s, x := &scan{opts: ScanOptions{Salvage: true}}, &item{}
-	got, want := bytes.Repeat([]byte{9}, 3*salvageBlock), bytes.Repeat([]byte{1}, 3*salvageBlock)
-	clear(want[salvageBlock-from:][:salvageBlock])
-	if n, err := s.reader(badBlock{unix.EIO}, x).ReadAt(got, from); err != nil || !bytes.Equal(got[:n], want) || x.damage == nil {
+	got, want := bytes.Repeat([]byte{9}, 3*salvageBlockSize), bytes.Repeat([]byte{1}, 3*salvageBlockSize)
+	clear(want[salvageBlockSize-from:][:salvageBlockSize])
+	if n, err := s.contentReader(badBlock{unix.EIO}, x).ReadAt(got, from); err != nil || !bytes.Equal(got[:n], want) || x.damage == nil {
 		t.Errorf("read %d bytes: %v; damage: %v", n, err, x.damage)
 	}
-	if _, err := s.reader(badBlock{unix.ENOMEM}, x).ReadAt(got, from); !errors.Is(err, unix.ENOMEM) {
+	if _, err := s.contentReader(badBlock{unix.ENOMEM}, x).ReadAt(got, from); !errors.Is(err, unix.ENOMEM) {
 		t.Errorf("an error that is no damage: %v", err)
 	}
-	if _, err := new(scan).reader(badBlock{unix.EIO}, x).ReadAt(got, from); !errors.Is(err, unix.EIO) {
+	if _, err := new(scan).contentReader(badBlock{unix.EIO}, x).ReadAt(got, from); !errors.Is(err, unix.EIO) {
 		t.Errorf("an ordinary snapshot: %v", err)
 	}
 }

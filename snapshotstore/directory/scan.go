@@ -160,9 +160,9 @@ type scan struct {
 	unchanged uint64
 	skipped   uint64
 	left      []string
-	clones    *clones     // nil unless it is a Capture
-	listed    *paged.Log  // the same: see listing
-	preview   *previewing // nil unless it is PreviewOf
+	clones    *cloneSet    // nil unless it is a Capture
+	listed    *paged.Log   // the same: see listing
+	preview   *previewWalk // nil unless it is PreviewOf
 
 	read, changed atomic.Uint64
 	isRecent      atomic.Bool // some entry has changed after settled
@@ -179,15 +179,15 @@ type link struct {
 type item struct {
 	tree.Entry
 	stat    fileStat
-	gone    bool            // it is not there any more, or left out
-	known   *scancache.File // the cache record, if it is still valid
-	earlier *scancache.File // the cache record, if it is not
-	clone   *os.File        // of a captured file that is still to be read
-	listing *listing        // of a captured directory
-	racy    bool            // the next scan must read it again
-	content tree.ID         // of a directory
-	cached  uint64          // of a directory: its records in the next cache
-	damage  error           // why a salvage lacks all or a part of it
+	gone    bool             // it is not there any more, or left out
+	known   *scancache.File  // the cache record, if it is still valid
+	earlier *scancache.File  // the cache record, if it is not
+	clone   *os.File         // of a captured file that is still to be read
+	listing *capturedListing // of a captured directory
+	racy    bool             // the next scan must read it again
+	content tree.ID          // of a directory
+	cached  uint64           // of a directory: its records in the next cache
+	damage  error            // why a salvage lacks all or a part of it
 	err     error
 }
 
@@ -224,14 +224,14 @@ func (s *scan) dir(f *os.File, x *item, rel string, depth int, known *scancache.
 	}
 	s.noteTime(&before)
 	names, err := s.names(f, rel)
-	if s.salvages(err) {
-		s.leave(fmt.Sprintf("entries of %s (%v)", rel, cause(err)))
+	if s.canSkipReadError(err) {
+		s.leave(fmt.Sprintf("entries of %s (%v)", rel, underlyingErrno(err)))
 	} else if err != nil {
 		return tree.At(rel, err)
 	}
 	d := &scanDir{scan: s, f: f, rel: rel, depth: depth, known: known, records: s.opts.Next.Dir()}
 	if s.clones != nil || s.preview != nil {
-		d.listing = new(listing)
+		d.listing = new(capturedListing)
 	} else {
 		d.entries = s.objects.Dir()
 	}
@@ -247,7 +247,7 @@ func (s *scan) dir(f *os.File, x *item, rel string, depth int, known *scancache.
 		}
 	}
 	if x.listing = d.listing; x.listing != nil {
-		x.listing.putAside(s.listed)
+		x.listing.flushToLog(s.listed)
 		return nil
 	}
 	x.Dir, x.content, err = d.entries.Finish()
@@ -269,7 +269,7 @@ func (s *scan) names(f *os.File, rel string) ([]string, error) {
 			slices.Sort(names)
 			return names, nil
 		}
-		if s.salvages(err) {
+		if s.canSkipReadError(err) {
 			slices.Sort(names)
 			return names, err
 		}
@@ -290,7 +290,7 @@ type scanDir struct {
 	depth   int
 	known   *scancache.Dir
 	entries *tree.DirWriter
-	listing *listing // in the place of entries, in a Capture
+	listing *capturedListing // in the place of entries, in a Capture
 	records *scancache.DirWriter
 }
 
@@ -326,7 +326,7 @@ func (d *scanDir) window(names []string) error {
 			return tree.At(tree.Join(d.rel, x.Name), x.err)
 		}
 		if x.damage != nil {
-			d.leaveDamaged(x)
+			d.recordDamagedEntry(x)
 		}
 		if err := d.add(x); err != nil {
 			return err
@@ -357,7 +357,7 @@ func (d *scanDir) look(x *item) error {
 		}
 		err = d.lookKind(rel, x)
 	} else {
-		err = d.unlessSalvaged(x, err)
+		err = d.skipIfUnreadable(x, err)
 	}
 	if isGone(err) { // removed or replaced since the directory was listed
 		x.gone = true
@@ -382,7 +382,7 @@ func (d *scanDir) lookKind(rel string, x *item) (err error) {
 			x.Mode = tree.ModeSymlink
 			return tree.CheckTarget(x.Target, d.depth)
 		}
-		err = d.unlessSalvaged(x, err)
+		err = d.skipIfUnreadable(x, err)
 	case d.isPackage:
 		return ErrSpecialFile
 	case x.Kind != tree.Fifo:
@@ -408,7 +408,7 @@ func (s *scan) meta(e *tree.Entry, st *fileStat, f *os.File) (err error) {
 	}
 	e.Mode, e.Meta = st.mode, st.meta()
 	e.Xattrs, err = readXattrs(f)
-	if s.salvages(err) { // the content matters more
+	if s.canSkipReadError(err) { // the content matters more
 		return nil
 	}
 	return err
@@ -417,7 +417,7 @@ func (s *scan) meta(e *tree.Entry, st *fileStat, f *os.File) (err error) {
 func (d *scanDir) child(rel string, x *item) error {
 	sub, err := openDirAt(d.f, x.Name)
 	if err != nil {
-		return d.unlessSalvaged(x, err)
+		return d.skipIfUnreadable(x, err)
 	}
 	defer sub.Close()
 	if err := d.meta(&x.Entry, &x.stat, sub); err != nil {
@@ -511,7 +511,7 @@ func (d *scanDir) file(x *item) error {
 		return d.change()
 	}
 	if err != nil {
-		return d.unlessSalvaged(x, err)
+		return d.skipIfUnreadable(x, err)
 	}
 	defer f.Close()
 	for try := 1; ; try++ {
@@ -539,7 +539,7 @@ func (d *scanDir) readFile(f *os.File, x *item) (same bool, err error) {
 	if err := d.meta(&x.Entry, &before, f); err != nil {
 		return false, err
 	}
-	if x.clone = d.clones.of(f, &before); x.clone != nil {
+	if x.clone = d.clones.tryClone(f, &before); x.clone != nil {
 		x.Size = before.size
 	} else if err := d.chunks(f, x); err != nil {
 		return false, err
@@ -557,7 +557,7 @@ func (s *scan) chunks(f *os.File, x *item) error {
 	if x.earlier != nil && s.opts.Trees != nil {
 		out.Resembles(s.opts.Trees.Leaves(s.ctx, &x.earlier.Entry, tree.Snapshot), s.opts.HasChunk)
 	}
-	if err := s.content(f, s.reader(f, x), &x.stat, out); err != nil {
+	if err := s.content(f, s.contentReader(f, x), &x.stat, out); err != nil {
 		return err
 	}
 	return out.Finish(&x.Entry)

@@ -22,7 +22,7 @@ type FileWriter struct {
 	size uint64
 	at   uint64 // the offset in the file of the first byte in buf
 
-	earlier *earlier // may be nil
+	earlier *previousVersion // may be nil
 }
 
 // File returns a FileWriter.
@@ -120,8 +120,8 @@ func (f *FileWriter) cut(end bool) error {
 	var pieces [][]byte
 	var unchanged map[uint64]Ref
 	for len(data) > 0 {
-		if unchanged == nil && f.earlier.beginsAt(f.at) {
-			unchanged = f.earlier.unchanged(f.refs.w, data)
+		if unchanged == nil && f.earlier.hasChunkAt(f.at) {
+			unchanged = f.earlier.unchangedChunks(f.refs.w, data)
 		}
 		ref, known := unchanged[f.at]
 		if !known {

@@ -2,31 +2,31 @@ package tree
 
 import "iter"
 
-// earlier goes through the chunks of an earlier version of a file. Where a chunk ends depends only on its own bytes. So
-// bytes that have an earlier chunk's hash need no search for their end, which is slower than hashing, and serial.
-type earlier struct {
+// previousVersion iterates over the chunks of an earlier version of a file. A chunk's end depends only on its own bytes, so bytes that have an
+// earlier chunk's hash need no boundary search, which is slower than hashing and cannot run in parallel.
+type previousVersion struct {
 	pull func() (Leaf, error, bool)
 	stop func()
 	has  func(ID) bool
-	head Leaf // the next chunk or hole; of no bytes after the last
+	head Leaf // the next chunk or hole; its Bytes is 0 after the last
 }
 
-// Resembles names the leaves of an earlier version of the file, before the first Add. That saves time and does not change
-// the result. A chunk that is still in its place is not emitted, if has says that it is stored.
+// Resembles supplies the chunks of an earlier version of the file, and must be called before the first Add. That saves time and does not change the
+// result. An unchanged chunk is not emitted again if has reports it as stored.
 func (f *FileWriter) Resembles(leaves iter.Seq2[Leaf, error], has func(ID) bool) {
-	f.earlier = &earlier{has: has}
+	f.earlier = &previousVersion{has: has}
 	f.earlier.pull, f.earlier.stop = iter.Pull2(leaves)
 	f.earlier.next()
 }
 
-func (e *earlier) next() Leaf {
+func (e *previousVersion) next() Leaf {
 	was := e.head
-	e.head, _, _ = e.pull() // after an error the rest of the file is searched
+	e.head, _, _ = e.pull() // after an error, the rest of the file is chunked normally
 	return was
 }
 
-// beginsAt reports whether a leaf begins at an offset. Offsets must ascend.
-func (e *earlier) beginsAt(at uint64) bool {
+// hasChunkAt reports whether a chunk or hole of the earlier version begins at the offset. Successive calls must use ascending offsets.
+func (e *previousVersion) hasChunkAt(at uint64) bool {
 	if e == nil {
 		return false
 	}
@@ -36,13 +36,13 @@ func (e *earlier) beginsAt(at uint64) bool {
 	return e.head.Bytes > 0 && e.head.At == at
 }
 
-// unchanged returns, by offset, the earlier chunks that data still has. data begins where the next leaf does.
-func (e *earlier) unchanged(w *Writer, data []byte) map[uint64]Ref {
+// unchangedChunks returns, by offset, the earlier chunks that data still contains. data must begin at the offset of the next earlier chunk.
+func (e *previousVersion) unchangedChunks(w *Writer, data []byte) map[uint64]Ref {
 	start := e.head.At
 	var chunks []Leaf
 	for e.head.Bytes > 0 && e.head.At-start+e.head.Bytes <= uint64(len(data)) {
 		l := e.next()
-		cutByContent := !l.ID.IsZero() && !e.head.ID.IsZero() // not by a hole or the file's end
+		cutByContent := !l.ID.IsZero() && !e.head.ID.IsZero() // the chunk's end was not forced by a hole or the end of the file
 		if cutByContent {
 			chunks = append(chunks, l)
 		}

@@ -11,18 +11,17 @@ import (
 	"github.com/isonomia-mesh/isonomia/internal/durable"
 )
 
-// localFiles is this machine's file system.
 type localFiles struct{}
 
 var errnoCauses = map[syscall.Errno]error{
 	syscall.ENOSPC: ErrFull, syscall.EDQUOT: ErrFull,
 	syscall.EACCES: ErrDenied, syscall.EPERM: ErrDenied, syscall.EROFS: ErrDenied,
-	// What network file systems say when their server is away.
+	// Network file systems return these errors when their server is unreachable.
 	syscall.EIO: ErrUnavailable, syscall.ESTALE: ErrUnavailable, syscall.ETIMEDOUT: ErrUnavailable,
 	syscall.ENOTCONN: ErrUnavailable, syscall.EHOSTDOWN: ErrUnavailable, syscall.EAGAIN: ErrUnavailable,
 }
 
-func (l localFiles) use(_ *try, op func(fileSystem) error) error {
+func (l localFiles) withFileSystem(_ *attempt, op func(fileSystem) error) error {
 	err := op(l)
 	if errno, ok := errors.AsType[syscall.Errno](err); ok && errnoCauses[errno] != nil {
 		return fmt.Errorf("%w: %w", errnoCauses[errno], err)
@@ -41,7 +40,7 @@ func (localFiles) writeFile(path string, content io.Reader) error {
 	return errors.Join(err, f.Close())
 }
 
-func (localFiles) readRange(t *try, path string, offset, length int64) ([]byte, error) {
+func (localFiles) readRange(t *attempt, path string, offset, length int64) ([]byte, error) {
 	f, err := os.Open(path)
 	if err != nil {
 		return nil, err
@@ -54,7 +53,7 @@ func (localFiles) readRange(t *try, path string, offset, length int64) ([]byte, 
 	return readParts(t, f, offset, min(length, info.Size()-offset), 1<<20, 1)
 }
 
-func (localFiles) readDir(t *try, path string) (entries []fs.FileInfo, _ error) {
+func (localFiles) readDir(t *attempt, path string) (entries []fs.FileInfo, _ error) {
 	dir, err := os.Open(path)
 	if err != nil {
 		return nil, err
@@ -68,14 +67,14 @@ func (localFiles) readDir(t *try, path string) (entries []fs.FileInfo, _ error) 
 			return nil, err
 		}
 		entries = append(entries, some...)
-		t.progress()
+		t.reportProgress()
 	}
 	return nil, t.ctx.Err()
 }
 
 func (localFiles) syncDir(path string) error {
 	err := durable.SyncDir(path)
-	if errors.Is(err, syscall.EINVAL) || errors.Is(err, errors.ErrUnsupported) { // some network file systems
+	if errors.Is(err, syscall.EINVAL) || errors.Is(err, errors.ErrUnsupported) { // some network file systems cannot sync a directory
 		return nil
 	}
 	return err

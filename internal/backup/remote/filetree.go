@@ -17,27 +17,26 @@ import (
 )
 
 const (
-	// incomingDir holds files while they are written. Only create makes it, so nothing is ever written to a mount
-	// point whose disk is absent.
+	// incomingDir holds files while they are written. Only create makes it, so writes fail on a mount point whose disk is not mounted.
 	incomingDir = ".incoming"
-	// abandonedAfter is the age at which a file in incomingDir counts as left by a killed writer.
-	abandonedAfter = 24 * time.Hour
+	// abandonedFileAge is the age at which a file in incomingDir is assumed to be left over from a killed writer.
+	abandonedFileAge = 24 * time.Hour
 	// parallelDirs is how many directories are listed at once. Over SFTP each takes four round trips.
 	parallelDirs = 32
 )
 
-// volume gives access to a local or a distant file system.
-type volume interface {
-	// use calls op, and wraps its error in the cause.
-	use(t *try, op func(fileSystem) error) error
+// fileSystemProvider gives access to a local file system, or to a remote one over SFTP.
+type fileSystemProvider interface {
+	// withFileSystem calls op, and wraps its error in the matching cause, such as ErrFull or ErrUnavailable.
+	withFileSystem(t *attempt, op func(fileSystem) error) error
 	close() error
 }
 
 type fileSystem interface {
-	// writeFile makes a file and syncs it.
+	// writeFile creates a file and syncs it to disk.
 	writeFile(path string, content io.Reader) error
-	readRange(t *try, path string, offset, length int64) ([]byte, error)
-	readDir(t *try, path string) ([]fs.FileInfo, error)
+	readRange(t *attempt, path string, offset, length int64) ([]byte, error)
+	readDir(t *attempt, path string) ([]fs.FileInfo, error)
 	mkdir(path string) error
 	syncDir(path string) error
 	rename(from, to string) error
@@ -46,16 +45,16 @@ type fileSystem interface {
 
 // fileTree is the backend that keeps each object as a file below root.
 type fileTree struct {
-	volume
+	fileSystemProvider
 	root  string
-	swept atomic.Int64 // Unix time
+	swept atomic.Int64 // Unix time at which abandoned files were last removed
 }
 
-func (f *fileTree) create(t *try) error {
-	return f.use(t, func(files fileSystem) error { return makeDirs(files, path.Join(f.root, incomingDir), "") })
+func (f *fileTree) create(t *attempt) error {
+	return f.withFileSystem(t, func(files fileSystem) error { return makeDirs(files, path.Join(f.root, incomingDir), "") })
 }
 
-// makeDirs durably makes dir and its parents, as far as they are below top.
+// makeDirs creates dir and its missing parents below top, and syncs them to disk.
 func makeDirs(files fileSystem, dir, top string) error {
 	parent := path.Dir(dir)
 	if dir == top || dir == parent {
@@ -73,31 +72,31 @@ func makeDirs(files fileSystem, dir, top string) error {
 	return files.syncDir(parent)
 }
 
-func (f *fileTree) put(t *try, name string, data *upload) error {
-	return f.use(t, func(files fileSystem) error {
-		f.sweep(t, files)
+func (f *fileTree) put(t *attempt, name string, data *putBody) error {
+	return f.withFileSystem(t, func(files fileSystem) error {
+		f.removeAbandonedFiles(t, files)
 		temporary := path.Join(f.root, incomingDir, rand.Text())
-		err := files.writeFile(temporary, t.sending(data))
+		err := files.writeFile(temporary, t.uploadReader(data))
 		if errors.Is(err, fs.ErrNotExist) {
-			return f.missing("has no directory " + incomingDir)
+			return f.missingRemoteError("has no directory " + incomingDir)
 		}
 		if err == nil {
-			err = f.publish(t, files, temporary, path.Join(f.root, name))
+			err = f.renameIntoPlace(t, files, temporary, path.Join(f.root, name))
 		}
 		if err != nil {
-			_ = files.remove(temporary) // else a sweep does
+			_ = files.remove(temporary) // if this fails, removeAbandonedFiles deletes it later
 		}
 		return err
 	})
 }
 
-func (f *fileTree) publish(t *try, files fileSystem, temporary, final string) error {
+func (f *fileTree) renameIntoPlace(t *attempt, files fileSystem, temporary, final string) error {
 	if err := t.ctx.Err(); err != nil {
 		return err
 	}
-	t.progress()
+	t.reportProgress()
 	err := files.rename(temporary, final)
-	if err != nil { // servers differ in how they report an absent directory
+	if err != nil { // do not inspect the error: servers differ in how they report a missing directory
 		if err = makeDirs(files, path.Dir(final), f.root); err == nil {
 			err = files.rename(temporary, final)
 		}
@@ -108,23 +107,23 @@ func (f *fileTree) publish(t *try, files fileSystem, temporary, final string) er
 	return files.syncDir(path.Dir(final))
 }
 
-// sweep removes abandoned files now and then. If it fails, they only waste space.
-func (f *fileTree) sweep(t *try, files fileSystem) {
+// removeAbandonedFiles deletes old temporary files, at most once a day. Errors are ignored, because such files only waste space.
+func (f *fileTree) removeAbandonedFiles(t *attempt, files fileSystem) {
 	last := f.swept.Load()
-	if time.Since(time.Unix(last, 0)) < abandonedAfter || !f.swept.CompareAndSwap(last, time.Now().Unix()) {
+	if time.Since(time.Unix(last, 0)) < abandonedFileAge || !f.swept.CompareAndSwap(last, time.Now().Unix()) {
 		return
 	}
 	entries, _ := files.readDir(t, path.Join(f.root, incomingDir))
 	for _, e := range entries {
-		if time.Since(e.ModTime()) > abandonedAfter {
+		if time.Since(e.ModTime()) > abandonedFileAge {
 			_ = files.remove(path.Join(f.root, incomingDir, e.Name()))
-			t.progress()
+			t.reportProgress()
 		}
 	}
 }
 
-func (f *fileTree) get(t *try, name string, offset, length int64) (data []byte, err error) {
-	err = f.use(t, func(files fileSystem) error {
+func (f *fileTree) get(t *attempt, name string, offset, length int64) (data []byte, err error) {
+	err = f.withFileSystem(t, func(files fileSystem) error {
 		if data, err = files.readRange(t, path.Join(f.root, name), offset, length); !errors.Is(err, fs.ErrNotExist) {
 			return err
 		}
@@ -136,36 +135,36 @@ func (f *fileTree) get(t *try, name string, offset, length int64) (data []byte, 
 	return data, err
 }
 
-func (f *fileTree) delete(t *try, name string) error {
-	return f.use(t, func(files fileSystem) error {
+func (f *fileTree) delete(t *attempt, name string) error {
+	return f.withFileSystem(t, func(files fileSystem) error {
 		file := path.Join(f.root, name)
 		if err := files.remove(file); errors.Is(err, fs.ErrNotExist) {
 			return f.checkPresent(t, files)
 		} else if err != nil {
 			return err
 		}
-		return files.syncDir(path.Dir(file)) // the caller may go on to delete what this object referred to
+		return files.syncDir(path.Dir(file)) // make the deletion durable: the caller may next delete what this object referred to
 	})
 }
 
-func (f *fileTree) list(t *try, prefix string) (objects []Object, err error) {
-	err = f.use(t, func(files fileSystem) error {
+func (f *fileTree) list(t *attempt, prefix string) (objects []Object, err error) {
+	err = f.withFileSystem(t, func(files fileSystem) error {
 		for dirs := []string{path.Dir(prefix)}; len(dirs) > 0; {
 			found, below, err := f.listLevel(t, files, dirs, prefix)
 			if err != nil {
 				return err
 			}
-			if objects, dirs = append(objects, found...), below; len(objects)+len(dirs) > maxListed {
+			if objects, dirs = append(objects, found...), below; len(objects)+len(dirs) > maxListedObjects {
 				return errEndlessListing
 			}
 		}
-		return f.checkPresent(t, files) // last, in case the disk went meanwhile
+		return f.checkPresent(t, files) // checked last, in case the disk was unmounted during the listing
 	})
 	return objects, err
 }
 
 // listLevel returns the files and the directories in dirs that match prefix.
-func (f *fileTree) listLevel(t *try, files fileSystem, dirs []string, prefix string) (objects []Object, below []string, _ error) {
+func (f *fileTree) listLevel(t *attempt, files fileSystem, dirs []string, prefix string) (objects []Object, below []string, _ error) {
 	var mu sync.Mutex
 	var group errgroup.Group
 	group.SetLimit(parallelDirs)
@@ -193,27 +192,26 @@ func (f *fileTree) listLevel(t *try, files fileSystem, dirs []string, prefix str
 	return objects, below, err
 }
 
-// checkPresent tells a remote that lacks an object from a bare mount point. Any directory will do as the sign, so that
-// a copy of a bucket can be read.
-func (f *fileTree) checkPresent(t *try, files fileSystem) error {
+// checkPresent returns ErrMissing if the root looks like an empty mount point. Any subdirectory will do, so that a copied bucket can be read.
+func (f *fileTree) checkPresent(t *attempt, files fileSystem) error {
 	entries, err := files.readDir(t, f.root)
 	switch {
 	case errors.Is(err, fs.ErrNotExist):
-		return f.missing("does not exist")
+		return f.missingRemoteError("does not exist")
 	case err != nil:
 		return err
 	case !slices.ContainsFunc(entries, func(e fs.FileInfo) bool { return e.IsDir() && (e.Name() == incomingDir || validName(e.Name())) }):
-		return f.missing("holds no backups")
+		return f.missingRemoteError("holds no backups")
 	}
 	return nil
 }
 
-func (f *fileTree) missing(how string) error {
+func (f *fileTree) missingRemoteError(how string) error {
 	return fmt.Errorf("%w: %s %s; is the path right, and its disk mounted?", ErrMissing, f.root, how)
 }
 
 // readParts reads a range of a file in parts, several at once.
-func readParts(t *try, file io.ReaderAt, offset, length int64, partSize, parallel int) ([]byte, error) {
+func readParts(t *attempt, file io.ReaderAt, offset, length int64, partSize, parallel int) ([]byte, error) {
 	data, err := newBuffer(length)
 	if err != nil {
 		return nil, err
@@ -222,7 +220,7 @@ func readParts(t *try, file io.ReaderAt, offset, length int64, partSize, paralle
 	group.SetLimit(parallel)
 	for at := 0; at < len(data) && ctx.Err() == nil; at += partSize {
 		part := data[at:min(at+partSize, len(data))]
-		ended := t.moved(t.down, len(part))
+		ended := t.countTransfer(t.down, len(part))
 		group.Go(func() error {
 			if n, err := file.ReadAt(part, offset+int64(at)); n < len(part) {
 				return err

@@ -2,23 +2,23 @@ package remote
 
 import "cmp"
 
-// Login is what opens a remote besides its URL. It is stored and sent as JSON. A directory needs none.
+// Login holds the credentials for a backup remote. It is stored and sent as JSON. A directory remote needs none.
 type Login struct {
-	// S3.
+	// Credentials for S3.
 	AccessKey    string `json:"access_key,omitempty"`
 	SecretKey    string `json:"secret_key,omitempty"`
 	SessionToken string `json:"session_token,omitempty"`
-	CA           string `json:"ca,omitempty"` // PEM certificates that are trusted besides the system's
+	CA           string `json:"ca,omitempty"` // PEM certificates that are trusted in addition to the system's
 
-	// SFTP.
+	// Credentials for SFTP.
 	Password   string   `json:"password,omitempty"`
 	PrivateKey string   `json:"private_key,omitempty"` // PEM, without a passphrase
 	HostKeys   []string `json:"host_keys,omitempty"`   // fingerprints, "SHA256:..."; the server must have one of them
-	// Scanned says that HostKeys is only what the server has shown: no person or known_hosts vouches for it.
+	// Scanned means that HostKeys were taken from the server itself, and were not confirmed by a user or by known_hosts.
 	Scanned bool `json:"scanned,omitempty"`
 }
 
-// Replacing returns l as the successor of another login to the same server. Trust in the server changes only if l says so.
+// Replacing returns l as the replacement for an old login to the same server. It keeps the old CA and host keys unless l explicitly sets new ones.
 func (l Login) Replacing(old Login) Login {
 	l.CA = cmp.Or(l.CA, old.CA)
 	if l.Scanned && len(old.HostKeys) > 0 {
@@ -27,5 +27,5 @@ func (l Login) Replacing(old Login) Login {
 	return l
 }
 
-// String keeps a login out of messages.
+// String returns a placeholder, so that credentials never appear in logs or errors.
 func (Login) String() string { return "(login)" }

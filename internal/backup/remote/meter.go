@@ -6,10 +6,10 @@ import (
 	"sync/atomic"
 )
 
-// Meter counts what a provider may charge for. The bytes are those of bodies.
+// Meter counts the requests and body bytes that a storage provider may charge for.
 type Meter struct{ Requests, Sent, Received atomic.Int64 }
 
-func (m *Meter) request(sent, received int64) {
+func (m *Meter) countRequest(sent, received int64) {
 	m.Requests.Add(1)
 	m.Sent.Add(sent)
 	m.Received.Add(received)
@@ -21,7 +21,7 @@ func (m *Meter) Write(b []byte) (int, error) {
 	return len(b), nil
 }
 
-// meteredTransport counts for S3, where one operation may be many requests.
+// meteredTransport counts S3 traffic per HTTP request, because one operation may need many requests.
 type meteredTransport struct {
 	next  http.RoundTripper
 	meter *Meter
@@ -30,46 +30,45 @@ type meteredTransport struct {
 func (t meteredTransport) RoundTrip(request *http.Request) (*http.Response, error) {
 	answer, err := t.next.RoundTrip(request)
 	if err == nil {
-		t.meter.request(max(request.ContentLength, 0), 0)
-		copyBody(answer, t.meter)
+		t.meter.countRequest(max(request.ContentLength, 0), 0)
+		teeResponseBody(answer, t.meter)
 	}
 	return answer, err
 }
 
-// copyBody gives w all that is read of an answer.
-func copyBody(answer *http.Response, w io.Writer) {
+func teeResponseBody(answer *http.Response, w io.Writer) {
 	answer.Body = struct {
 		io.Reader
 		io.Closer
 	}{io.TeeReader(answer.Body, w), answer.Body}
 }
 
-// meteredFiles counts the operations of the other backends.
+// meteredFiles counts the operations and bytes of the directory and SFTP backends.
 type meteredFiles struct {
 	backend
 	meter *Meter
 }
 
-func (f meteredFiles) put(t *try, name string, data *upload) error {
+func (f meteredFiles) put(t *attempt, name string, data *putBody) error {
 	err := f.backend.put(t, name, data)
 	if err == nil {
-		f.meter.request(data.size, 0)
+		f.meter.countRequest(data.size, 0)
 	}
 	return err
 }
 
-func (f meteredFiles) get(t *try, name string, offset, length int64) ([]byte, error) {
+func (f meteredFiles) get(t *attempt, name string, offset, length int64) ([]byte, error) {
 	data, err := f.backend.get(t, name, offset, length)
-	f.meter.request(0, int64(len(data)))
+	f.meter.countRequest(0, int64(len(data)))
 	return data, err
 }
 
-func (f meteredFiles) list(t *try, prefix string) ([]Object, error) {
-	f.meter.request(0, 0)
+func (f meteredFiles) list(t *attempt, prefix string) ([]Object, error) {
+	f.meter.countRequest(0, 0)
 	return f.backend.list(t, prefix)
 }
 
-func (f meteredFiles) delete(t *try, name string) error {
-	f.meter.request(0, 0)
+func (f meteredFiles) delete(t *attempt, name string) error {
+	f.meter.countRequest(0, 0)
 	return f.backend.delete(t, name)
 }

@@ -10,38 +10,38 @@ import (
 	"time"
 )
 
-// ProbePrefix begins the names of Probe's scratch objects. Users of a Store ignore what is below it.
+// ProbePrefix starts the names of Probe's test objects. Other users of a Store should ignore these objects.
 const ProbePrefix = "probe/"
 
 const (
-	probeSize     = 70_000 // more than a chunk of a signed upload, and than an SFTP packet
-	probeTimeout  = 15 * time.Second
-	probeRetryFor = 3 * time.Second // somebody is waiting
+	probeObjectBytes   = 70_000 // larger than one chunk of a signed S3 upload, and than one SFTP packet
+	probeTimeout       = 15 * time.Second
+	probeRetryDuration = 3 * time.Second // short, because a user is waiting
 )
 
 // Report is what Probe has found.
 type Report struct {
-	Versioned  bool     `json:"versioned"`          // the bucket keeps what is overwritten or deleted
-	ObjectLock bool     `json:"object_lock"`        // Options.Lock was given, and a lock held
-	Warnings   []string `json:"warnings,omitempty"` // for the person who adds the remote
+	Versioned  bool     `json:"versioned"`          // the bucket keeps old versions of overwritten and deleted objects
+	ObjectLock bool     `json:"object_lock"`        // Options.Lock was set, and the bucket enforced a lock
+	Warnings   []string `json:"warnings,omitempty"` // to show to the user who adds the remote
 }
 
 func (r *Report) warn(text string) { r.Warnings = append(r.Warnings, text) }
 
-// Probe makes the directory or bucket if it is absent, and tries on a scratch object all that backups need. With
-// Options.Lock it fails unless a lock really holds.
+// Probe creates the directory or bucket if it is missing, and tests every operation that backups need on a test object. With Options.Lock, it fails
+// unless the bucket really enforces object lock.
 func Probe(ctx context.Context, u URL, login Login, options Options) (Report, error) {
 	options.Create, options.UploadRate, options.DownloadRate = true, 0, 0
-	options.Timeout, options.RetryFor = cmp.Or(options.Timeout, probeTimeout), cmp.Or(options.RetryFor, probeRetryFor)
+	options.Timeout, options.RetryFor = cmp.Or(options.Timeout, probeTimeout), cmp.Or(options.RetryFor, probeRetryDuration)
 	if options.Lock > 0 {
-		options.Lock = probeLock
+		options.Lock = probeLockDuration
 	}
 	s, err := open(ctx, u, login, options)
 	if err != nil {
 		return Report{}, err
 	}
 	defer s.Close()
-	p := &probe{store: s, name: ProbePrefix + rand.Text(), data: make([]byte, probeSize)}
+	p := &probe{store: s, name: ProbePrefix + rand.Text(), data: make([]byte, probeObjectBytes)}
 	_, _ = rand.Read(p.data) // never fails
 	if err := p.run(ctx); err != nil {
 		return Report{}, fmt.Errorf("probe %s: %w", u, err)
@@ -80,11 +80,11 @@ func (p *probe) run(ctx context.Context) (err error) {
 	return nil
 }
 
-// deleteLeftovers deletes what earlier probes had locked. If it fails, they only waste space.
+// deleteLeftovers deletes the test objects that earlier probes had locked. Errors are ignored, because such objects only waste space.
 func (p *probe) deleteLeftovers(ctx context.Context) {
 	objects, _ := p.List(ctx, ProbePrefix)
 	for _, o := range objects {
-		if o.Size == probeSize && time.Since(o.Modified) > 2*probeLock {
+		if o.Size == probeObjectBytes && time.Since(o.Modified) > 2*probeLockDuration {
 			_ = p.Delete(ctx, o.Name)
 		}
 	}
@@ -107,7 +107,7 @@ func (p *probe) checkDelete(ctx context.Context) error {
 	return nil
 }
 
-// readBack lists the scratch object, and reads it whole and in part.
+// readBack checks that the test object is listed, and can be read both whole and in part.
 func (p *probe) readBack(ctx context.Context) error {
 	listed, err := p.List(ctx, p.name)
 	if err != nil {
@@ -116,15 +116,15 @@ func (p *probe) readBack(ctx context.Context) error {
 	if len(listed) != 1 {
 		return fmt.Errorf("%s was written, but the remote does not list it", p.name)
 	}
-	if listed[0].Size != probeSize {
-		return fmt.Errorf("the backup remote changes data: %d bytes were written, but the remote lists a size of %d", probeSize, listed[0].Size)
+	if listed[0].Size != probeObjectBytes {
+		return fmt.Errorf("the backup remote changes data: %d bytes were written, but the remote lists a size of %d", probeObjectBytes, listed[0].Size)
 	}
-	for _, r := range []struct{ offset, length int64 }{{0, 2 * probeSize}, {probeSize / 2, 100}} {
+	for _, r := range []struct{ offset, length int64 }{{0, 2 * probeObjectBytes}, {probeObjectBytes / 2, 100}} {
 		got, err := p.Get(ctx, p.name, r.offset, r.length)
 		if err != nil {
 			return err
 		}
-		if !bytes.Equal(got, p.data[r.offset:min(r.offset+r.length, probeSize)]) {
+		if !bytes.Equal(got, p.data[r.offset:min(r.offset+r.length, probeObjectBytes)]) {
 			return fmt.Errorf("the backup remote changes data: what was read from offset %d differs from what was written", r.offset)
 		}
 	}

@@ -8,20 +8,19 @@ import (
 	"time"
 )
 
-// Store is an open remote. It is safe for concurrent use, and retries what may succeed later.
+// Store is an open backup remote. It is safe for concurrent use, and retries temporary failures.
 //
-// A name is a path of letters, digits, '.', '_' and '-', in which no element begins with a dot. A name stands for one
-// content for ever: in a bucket with versions every method acts on its oldest version, and ignores delete markers.
-// Somebody who has the login could take a name before its writer does, so new names must not be predictable.
+// A name is a path of letters, digits, '.', '_' and '-', in which no element begins with a dot. A name always refers to the same content: in a
+// versioned bucket, every method acts on the oldest version and ignores delete markers. An attacker with the login could write a name first, so new
+// names must not be predictable.
 type Store interface {
-	// Put stores an object whole and durably. It may be repeated with the same data, and does not keep data.
+	// Put stores an object atomically and durably. It may be repeated with the same data, and does not retain the data slice.
 	Put(ctx context.Context, name string, data []byte) error
-	// Get returns length bytes from offset, or fewer where the object ends. To read a whole object, give the largest
-	// size that it may have: memory is taken only for what is there.
+	// Get returns up to length bytes from offset. To read a whole object, pass its largest possible size; only the real size is allocated.
 	Get(ctx context.Context, name string, offset, length int64) ([]byte, error)
 	// List returns the objects whose names begin with prefix, at any depth, sorted by name.
 	List(ctx context.Context, prefix string) ([]Object, error)
-	// Delete removes an object with all its versions, or returns ErrLocked. An absent object is no error.
+	// Delete removes an object with all its versions, or returns ErrLocked. Deleting a missing object is not an error.
 	Delete(ctx context.Context, name string) error
 	// ExtendLock locks an object at least until the given time. Without Options.Lock it does nothing.
 	ExtendLock(ctx context.Context, name string, until time.Time) error
@@ -34,26 +33,25 @@ type Object struct {
 	Name     string
 	Size     int64
 	Modified time.Time // by the remote's clock
-	Hidden   bool      // another program has deleted or overwritten it; only the bucket's versions still have it
+	Hidden   bool      // another program has deleted or overwritten the object; it survives only as an old version
 }
 
 // Options are the settings of a Store. The zero value is valid.
 type Options struct {
-	// Create makes the directory or bucket if it is absent. It is for adding a remote: at any other time an absent
-	// one is ErrMissing.
+	// Create creates the directory or bucket if it is missing. Use it only when adding a remote; later, a missing one must give ErrMissing.
 	Create bool
 	// ReadOnly makes Put, Delete and ExtendLock return ErrReadOnly.
 	ReadOnly bool
 	// Lock is how long each new object is locked, in compliance mode. Set it only after Probe has passed with it:
 	// some providers destroy an object when they are asked to lock it.
 	Lock time.Duration
-	// UploadRate and DownloadRate are in bytes per second, for all calls together; 0: no limit.
+	// UploadRate and DownloadRate limit all calls together, in bytes per second. 0 means no limit.
 	UploadRate, DownloadRate int64
-	// Throttle, if set, is called before each n bytes of an upload, and may wait. It is for a rate that changes.
+	// Throttle, if set, is called before each n bytes of an upload, and may block. It allows a rate limit that changes over time.
 	Throttle func(ctx context.Context, n int) error
-	// Timeout ends a try that makes no progress for so long, and doubles for the next; 0: 30 s.
+	// Timeout ends an attempt that makes no progress for this long. It doubles with each retry. The default is 30 s.
 	Timeout time.Duration
-	// RetryFor is how long a call is retried after its first failure; 0: a minute; negative: not at all.
+	// RetryFor is how long a call is retried after its first failure. The default is a minute; a negative value disables retries.
 	RetryFor time.Duration
 	// Meter, if set, counts the requests and their bytes.
 	Meter *Meter

@@ -25,13 +25,13 @@ const awsEndpoint = "https://s3.amazonaws.com"
 // bucket is the S3 backend.
 type bucket struct {
 	url       URL
-	prefix    string // "" or with a final slash
+	prefix    string // empty, or ending in a slash
 	lock      time.Duration
 	client    *minio.Client
 	transport *http.Transport
 
-	hasVersions atomic.Pointer[bool] // nil until the server was asked
-	oldest      sync.Map             // oldestVersion by name
+	hasVersions atomic.Pointer[bool] // nil until the server has been asked
+	oldest      sync.Map             // cache of oldestVersion, by object name
 }
 
 func newBucket(u URL, login Login, options Options) (*bucket, error) {
@@ -43,7 +43,7 @@ func newBucket(u URL, login Login, options Options) (*bucket, error) {
 		return nil, err
 	}
 	b := &bucket{url: u, prefix: strings.TrimPrefix(u.Path+"/", "/"), lock: options.Lock}
-	// HTTP/1 only: parallel transfers get a TCP window each, and a stalled one takes its connection with it.
+	// Use HTTP/1 only: each parallel transfer gets its own TCP window, and aborting a stalled transfer closes its connection.
 	b.transport = &http.Transport{
 		Proxy:               http.ProxyFromEnvironment,
 		TLSClientConfig:     &tls.Config{RootCAs: roots},
@@ -57,7 +57,7 @@ func newBucket(u URL, login Login, options Options) (*bucket, error) {
 		transport = meteredTransport{transport, options.Meter}
 	}
 	if options.RetryFor >= 0 {
-		transport = repeater{transport}
+		transport = busyRetryTransport{transport}
 	}
 	protocol, host, _ := strings.Cut(cmp.Or(u.Endpoint, awsEndpoint), "://")
 	b.client, err = minio.New(host, &minio.Options{
@@ -66,12 +66,12 @@ func newBucket(u URL, login Login, options Options) (*bucket, error) {
 		Transport:    lifecycleCopier{transport},
 		Region:       u.Region,
 		BucketLookup: map[Addressing]minio.BucketLookupType{PathStyle: minio.BucketLookupPath, HostStyle: minio.BucketLookupDNS}[u.Addressing],
-		MaxRetries:   1, // counts tries; store retries
+		MaxRetries:   1, // a single attempt, because the store does the retries
 	})
 	return b, err
 }
 
-// trustedRoots returns nil for the system's alone.
+// trustedRoots returns the system's root certificates plus those in ca. If ca is empty, it returns nil, which selects the system's.
 func trustedRoots(ca string) (*x509.CertPool, error) {
 	if ca == "" {
 		return nil, nil
@@ -91,9 +91,9 @@ func (b *bucket) close() error {
 	return nil
 }
 
-func (b *bucket) create(t *try) error {
-	// A listing, because the answer to a HEAD request has no body that could name a cause.
-	if _, err := b.entries(t, ProbePrefix, false); !errors.Is(err, ErrMissing) {
+func (b *bucket) create(t *attempt) error {
+	// Test with a listing, because the response to a HEAD request has no body that could explain an error.
+	if _, err := b.listVersions(t, ProbePrefix, false); !errors.Is(err, ErrMissing) {
 		return err
 	}
 	if s3utils.CheckValidBucketNameStrict(b.url.Bucket) != nil {
@@ -101,13 +101,13 @@ func (b *bucket) create(t *try) error {
 	}
 	err := b.client.MakeBucket(t.ctx, b.url.Bucket, minio.MakeBucketOptions{Region: b.url.Region, ObjectLocking: b.lock > 0})
 	if err != nil && minio.ToErrorResponse(err).Code != minio.BucketAlreadyOwnedByYou {
-		return fmt.Errorf("%w, and bucket %s cannot be created: %w", ErrMissing, b.url.Bucket, b.explain(err))
+		return fmt.Errorf("%w, and bucket %s cannot be created: %w", ErrMissing, b.url.Bucket, b.classifyError(err))
 	}
 	return nil
 }
 
-func (b *bucket) put(t *try, name string, data *upload) error {
-	// Content-MD5 is the one checksum that all providers take. Chunked signatures and trailers are not.
+func (b *bucket) put(t *attempt, name string, data *putBody) error {
+	// Content-MD5 is the only checksum that all providers accept; some mishandle chunked signatures and trailers.
 	sum := md5.New()
 	if _, err := io.Copy(sum, data.reader()); err != nil {
 		return err
@@ -117,23 +117,23 @@ func (b *bucket) put(t *try, name string, data *upload) error {
 		if err := b.checkLockable(t); err != nil {
 			return err
 		}
-		options.Mode, options.RetainUntilDate = minio.Compliance, lockTime(time.Now().Add(b.lock))
+		options.Mode, options.RetainUntilDate = minio.Compliance, roundUpToSecond(time.Now().Add(b.lock))
 	}
-	b.oldest.Delete(name) // it may get a second version
-	_, err := minio.Core{Client: b.client}.PutObject(t.ctx, b.url.Bucket, b.prefix+name, t.sending(data), data.size,
+	b.oldest.Delete(name) // the upload may add a second version
+	_, err := minio.Core{Client: b.client}.PutObject(t.ctx, b.url.Bucket, b.prefix+name, t.uploadReader(data), data.size,
 		base64.StdEncoding.EncodeToString(sum.Sum(nil)), "", options)
-	return b.explain(err)
+	return b.classifyError(err)
 }
 
-func (b *bucket) get(t *try, name string, offset, length int64) (data []byte, err error) {
-	err = b.withOldest(t, name, func(version string) error {
-		data, err = b.getVersion(t, name, version, offset, min(length, maxRead+1))
+func (b *bucket) get(t *attempt, name string, offset, length int64) (data []byte, err error) {
+	err = b.withOldestVersion(t, name, func(version string) error {
+		data, err = b.getVersion(t, name, version, offset, min(length, maxReadBytes+1))
 		return err
 	})
 	return data, err
 }
 
-func (b *bucket) getVersion(t *try, name, version string, offset, length int64) ([]byte, error) {
+func (b *bucket) getVersion(t *attempt, name, version string, offset, length int64) ([]byte, error) {
 	options := minio.GetObjectOptions{VersionID: version}
 	if err := options.SetRange(offset, offset+length-1); err != nil {
 		return nil, err
@@ -142,35 +142,35 @@ func (b *bucket) getVersion(t *try, name, version string, offset, length int64) 
 	if minio.ToErrorResponse(err).StatusCode == http.StatusRequestedRangeNotSatisfiable {
 		return nil, nil
 	} else if err != nil {
-		return nil, b.explain(err)
+		return nil, b.classifyError(err)
 	}
 	defer body.Close()
 	if offset > 0 && info.Size != 0 && !strings.HasPrefix(header.Get("Content-Range"), fmt.Sprintf("bytes %d-", offset)) {
 		return nil, fmt.Errorf("reading a range is %w", ErrUnsupported)
 	}
 	content := meteredReader{io.LimitReader(body, length), t, t.down}
-	if info.Size < 0 { // a proxy has dropped the length
+	if info.Size < 0 { // a proxy has dropped the Content-Length header
 		data, err := io.ReadAll(content)
-		return data, b.explain(err)
+		return data, b.classifyError(err)
 	}
 	data, err := newBuffer(min(info.Size, length))
 	if err != nil {
 		return nil, err
 	}
 	_, err = io.ReadFull(content, data)
-	return data, b.explain(err)
+	return data, b.classifyError(err)
 }
 
-func (b *bucket) list(t *try, prefix string) (objects []Object, _ error) {
-	versioned, err := b.versioned(t)
+func (b *bucket) list(t *attempt, prefix string) (objects []Object, _ error) {
+	versioned, err := b.isVersioned(t)
 	if err != nil {
 		return nil, err
 	}
-	// SeaweedFS loses entries between pages if the prefix ends within a name.
-	entries, err := b.entries(t, prefix[:strings.LastIndex(prefix, "/")+1], versioned)
+	// List a whole directory, because SeaweedFS loses entries between pages if the prefix ends inside a name.
+	entries, err := b.listVersions(t, prefix[:strings.LastIndex(prefix, "/")+1], versioned)
 	for name, all := range entries {
 		if oldest, ok := all.oldest(); ok {
-			objects = append(objects, Object{Name: name, Size: oldest.size, Modified: oldest.modified, Hidden: all.hides(oldest)})
+			objects = append(objects, Object{Name: name, Size: oldest.size, Modified: oldest.modified, Hidden: all.hidesVersion(oldest)})
 			if versioned {
 				b.oldest.Store(name, oldestVersion{oldest.id, len(all) == 1})
 			}
@@ -179,30 +179,30 @@ func (b *bucket) list(t *try, prefix string) (objects []Object, _ error) {
 	return objects, err
 }
 
-// entries returns all pages of a listing, by name.
-func (b *bucket) entries(t *try, prefix string, withVersions bool) (map[string]history, error) {
-	found, count := map[string]history{}, 0
+// listVersions fetches all pages of a listing, and groups the object versions by name.
+func (b *bucket) listVersions(t *attempt, prefix string, withVersions bool) (map[string]versionHistory, error) {
+	found, count := map[string]versionHistory{}, 0
 	options := minio.ListObjectsOptions{Prefix: b.prefix + prefix, Recursive: true, WithVersions: withVersions}
 	for o := range b.client.ListObjectsIter(t.ctx, b.url.Bucket, options) {
 		if o.Err != nil {
-			return nil, b.explain(o.Err)
+			return nil, b.classifyError(o.Err)
 		}
-		if count++; count > maxListed {
+		if count++; count > maxListedObjects {
 			return nil, errEndlessListing
 		}
 		if name, ok := strings.CutPrefix(o.Key, b.prefix); ok {
-			found[name] = append(found[name], version{o.VersionID, o.ETag, o.Size, o.LastModified, o.IsLatest, o.IsDeleteMarker})
+			found[name] = append(found[name], objectVersion{o.VersionID, o.ETag, o.Size, o.LastModified, o.IsLatest, o.IsDeleteMarker})
 		}
-		t.progress()
+		t.reportProgress()
 	}
-	if err := t.ctx.Err(); err != nil { // the library then just stops
+	if err := t.ctx.Err(); err != nil { // after a cancellation, the library ends the listing without an error
 		return nil, err
 	}
 	return found, nil
 }
 
-func (b *bucket) delete(t *try, name string) error {
-	versioned, err := b.versioned(t)
+func (b *bucket) delete(t *attempt, name string) error {
+	versioned, err := b.isVersioned(t)
 	if err != nil {
 		return err
 	}
@@ -212,9 +212,9 @@ func (b *bucket) delete(t *try, name string) error {
 	return b.remove(t, name, minio.RemoveObjectOptions{})
 }
 
-func (b *bucket) remove(t *try, name string, options minio.RemoveObjectOptions) error {
-	defer t.progress()
-	if err := b.explain(b.client.RemoveObject(t.ctx, b.url.Bucket, b.prefix+name, options)); !errors.Is(err, ErrNotFound) {
+func (b *bucket) remove(t *attempt, name string, options minio.RemoveObjectOptions) error {
+	defer t.reportProgress()
+	if err := b.classifyError(b.client.RemoveObject(t.ctx, b.url.Bucket, b.prefix+name, options)); !errors.Is(err, ErrNotFound) {
 		return err
 	}
 	return nil

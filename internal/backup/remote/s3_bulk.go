@@ -8,16 +8,16 @@ import (
 	"github.com/minio/minio-go/v7"
 )
 
-// MaxBulk is the most names for one DeleteBulk. S3 takes a thousand, but the answer must come within a try's timeout.
+// MaxBulk is the most names in one DeleteBulk call. S3 accepts 1000, but the response must arrive within one attempt's timeout.
 const MaxBulk = 250
 
 // BulkDeleter is a Store that may delete many objects with one request.
 type BulkDeleter interface {
-	// DeleteBulk makes one try, and returns the names that are gone. The others need Delete, which tells what is wrong.
+	// DeleteBulk makes one attempt, and returns the names that were deleted. Call Delete for the others, which reports the reason.
 	DeleteBulk(ctx context.Context, names []string) (gone map[string]bool)
 }
 
-// DeleteBulk deletes nothing unless s is a BulkDeleter.
+// DeleteBulk deletes many objects with one request if s is a BulkDeleter, and otherwise deletes nothing. It returns the deleted names.
 func DeleteBulk(ctx context.Context, s Store, names []string) (gone map[string]bool) {
 	if bulk, ok := s.(BulkDeleter); ok {
 		return bulk.DeleteBulk(ctx, names)
@@ -31,20 +31,20 @@ func (s *store) DeleteBulk(ctx context.Context, names []string) map[string]bool 
 		return nil
 	}
 	names = slices.DeleteFunc(slices.Clone(names), func(name string) bool { return !validName(name) })
-	gone, _ := runTry(ctx, s, cmp.Or(s.options.Timeout, defaultTimeout), func(t *try) (map[string]bool, error) { return b.deleteBulk(t, names) })
+	gone, _ := runAttempt(ctx, s, cmp.Or(s.options.Timeout, defaultTimeout), func(t *attempt) (map[string]bool, error) { return b.deleteBulk(t, names) })
 	return gone
 }
 
-// deleteBulk passes over a name that may have several versions, because those must go in order.
-func (b *bucket) deleteBulk(t *try, names []string) (map[string]bool, error) {
-	versioned, err := b.versioned(t)
+// deleteBulk deletes objects with one request. It skips names that may have several versions, because those must be deleted in order.
+func (b *bucket) deleteBulk(t *attempt, names []string) (map[string]bool, error) {
+	versioned, err := b.isVersioned(t)
 	if err != nil {
 		return nil, err
 	}
 	var objects []minio.ObjectInfo
-	asked := map[string]string{} // names by key
+	asked := map[string]string{} // object names, by S3 key
 	for _, name := range names {
-		if v, _ := b.knownOldest(name); v.alone || !versioned {
+		if v, _ := b.cachedOldestVersion(name); v.alone || !versioned {
 			objects, asked[b.prefix+name] = append(objects, minio.ObjectInfo{Key: b.prefix + name, VersionID: v.id}), name
 		}
 	}

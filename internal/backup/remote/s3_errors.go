@@ -16,25 +16,25 @@ import (
 	"github.com/minio/minio-go/v7"
 )
 
-// maxClockSkew is the difference of clocks at which S3 refuses requests.
+// maxClockSkew is the clock difference between client and server at which S3 refuses requests.
 const maxClockSkew = 15 * time.Minute
 
-// explain wraps an error of the S3 library in its cause, and says what to do.
-func (b *bucket) explain(err error) error {
+// classifyError wraps an error of the S3 library in the matching cause, such as ErrLogin, and adds advice for the user.
+func (b *bucket) classifyError(err error) error {
 	if err == nil {
 		return nil
 	}
 	if answer, ok := errors.AsType[minio.ErrorResponse](err); ok {
-		cause := causeOf(answer)
+		cause := causeOfS3Error(answer)
 		if errors.Is(cause, ErrNotFound) {
 			return cause
 		}
-		if strings.HasPrefix(answer.Code, strconv.Itoa(answer.StatusCode)) && !busy(answer.StatusCode) { // the body was no error of S3
+		if strings.HasPrefix(answer.Code, strconv.Itoa(answer.StatusCode)) && !isBusyStatus(answer.StatusCode) { // the response body was not an S3 error document
 			return fmt.Errorf("%w: the server answers %.60q, which is not an S3 response; is the endpoint the address of the S3 API?", cause, answer.Code)
 		}
-		return fmt.Errorf("%w: the server says %.200q%s", cause, answer.Code+": "+answer.Message, b.advice(cause, answer))
+		return fmt.Errorf("%w: the server says %.200q%s", cause, answer.Code+": "+answer.Message, b.adviceForError(cause, answer))
 	}
-	if otherDocument(err) {
+	if isUnexpectedXML(err) {
 		return fmt.Errorf("%w: the server does not answer as S3 does (%w); is the endpoint the address of the S3 API?", ErrUnavailable, err)
 	}
 	if request, ok := errors.AsType[*url.Error](err); ok {
@@ -53,7 +53,7 @@ func (b *bucket) explain(err error) error {
 
 var errRefused = errors.New("the request was refused")
 
-func causeOf(answer minio.ErrorResponse) error {
+func causeOfS3Error(answer minio.ErrorResponse) error {
 	switch answer.Code {
 	case "NoSuchKey", "NoSuchVersion":
 		return ErrNotFound
@@ -63,16 +63,16 @@ func causeOf(answer minio.ErrorResponse) error {
 		return ErrLogin
 	case "RequestTimeTooSkewed":
 		return ErrClockSkew
-	case "RequestTimeout", "SlowDown", "OperationAborted", "BadDigest", "IncompleteBody": // the last two: damage on the way
+	case "RequestTimeout", "SlowDown", "OperationAborted", "BadDigest", "IncompleteBody": // the last two mean corruption in transit
 		return ErrUnavailable
 	}
 	text := strings.ToLower(answer.Code + " " + answer.Message)
 	switch status := answer.StatusCode; {
 	case status == http.StatusTooManyRequests || status == http.StatusRequestTimeout:
 		return ErrUnavailable
-	case namesTrafficCap(text):
+	case mentionsTrafficCap(text):
 		return ErrCapped
-	// S3 itself is never full, so there is no common code.
+	// AWS S3 is never full, so other providers have no standard error code for it.
 	case status == http.StatusInsufficientStorage || strings.Contains(text, "quota") && strings.Contains(text, "exceed") ||
 		strings.Contains(text, "storage cap") || strings.Contains(text, "cap exceeded") || strings.Contains(text, "no space left"):
 		return ErrFull
@@ -88,13 +88,13 @@ func causeOf(answer minio.ErrorResponse) error {
 	return errRefused
 }
 
-func namesTrafficCap(text string) bool {
+func mentionsTrafficCap(text string) bool {
 	has := func(word string) bool { return strings.Contains(text, word) }
 	isLimit := has("exceed") && slices.ContainsFunc([]string{"cap", "quota", "limit"}, has)
 	return isLimit && slices.ContainsFunc([]string{"download", "bandwidth", "egress", "traffic", "transaction"}, has)
 }
 
-func (b *bucket) advice(cause error, answer minio.ErrorResponse) string {
+func (b *bucket) adviceForError(cause error, answer minio.ErrorResponse) string {
 	switch {
 	case errors.Is(cause, ErrLogin) && b.url.Endpoint == "":
 		return "; the request went to AWS: for another provider add ?endpoint=https://HOST to the URL"
@@ -110,13 +110,13 @@ func (b *bucket) advice(cause error, answer minio.ErrorResponse) string {
 	return ""
 }
 
-// refused reports whether the server has understood a request and said no.
-func refused(err error) bool {
+// isRefusal reports whether the server understood a request and rejected it.
+func isRefusal(err error) bool {
 	return errors.Is(err, ErrDenied) || errors.Is(err, ErrUnsupported) || errors.Is(err, errRefused)
 }
 
-// otherDocument reports whether the server has answered with another document: some list the bucket for a query that they do not know.
-func otherDocument(err error) bool {
+// isUnexpectedXML reports whether the server sent a different XML document than expected. Some servers answer unknown queries with a listing.
+func isUnexpectedXML(err error) bool {
 	_, ok := errors.AsType[xml.UnmarshalError](err)
 	return ok
 }

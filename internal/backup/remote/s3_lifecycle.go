@@ -14,7 +14,7 @@ import (
 	"github.com/minio/minio-go/v7/pkg/lifecycle"
 )
 
-// CheckLifecycle returns ErrLifecycle if a bucket has a rule that would take objects away. A login that may not read the rules passes.
+// CheckLifecycle returns ErrLifecycle if a bucket has a rule that expires or archives objects. If the login may not read the rules, it returns nil.
 func CheckLifecycle(ctx context.Context, opened Store) error {
 	s, ok := opened.(*store)
 	if !ok {
@@ -24,65 +24,64 @@ func CheckLifecycle(ctx context.Context, opened Store) error {
 	if !ok {
 		return nil
 	}
-	_, err := retry(ctx, s, func(t *try) (struct{}, error) { return struct{}{}, b.checkLifecycle(t) })
+	_, err := retry(ctx, s, func(t *attempt) (struct{}, error) { return struct{}{}, b.checkLifecycle(t) })
 	if errors.Is(err, ErrDenied) {
 		return nil
 	}
 	return err
 }
 
-// transitions are those of one rule. The library keeps only the last of each kind.
-type transitions struct {
+// lifecycleTransitions lists the storage classes to which one lifecycle rule moves objects. The S3 library keeps only the last of each kind.
+type lifecycleTransitions struct {
 	Current []string `xml:"Transition>StorageClass"`
-	// Old matter because the oldest version of a name is the one that is read.
+	// Old covers noncurrent versions. They matter because reads use the oldest version of an object.
 	Old []string `xml:"NoncurrentVersionTransition>StorageClass"`
 }
 
-func (t transitions) archive() bool {
+func (t lifecycleTransitions) movesToArchiveStorage() bool {
 	return slices.ContainsFunc(slices.Concat(t.Current, t.Old), func(class string) bool { return class == "GLACIER" || class == "DEEP_ARCHIVE" })
 }
 
-func (b *bucket) checkLifecycle(t *try) error {
+func (b *bucket) checkLifecycle(t *attempt) error {
 	var text bytes.Buffer
-	config, err := b.client.GetBucketLifecycle(context.WithValue(t.ctx, lifecycleText{}, &text), b.url.Bucket)
-	switch err = b.explain(err); {
-	case errors.Is(err, ErrDenied), errors.Is(err, ErrUnavailable) && !otherDocument(err):
+	config, err := b.client.GetBucketLifecycle(context.WithValue(t.ctx, lifecycleBufferKey{}, &text), b.url.Bucket)
+	switch err = b.classifyError(err); {
+	case errors.Is(err, ErrDenied), errors.Is(err, ErrUnavailable) && !isUnexpectedXML(err):
 		return err
-	case err != nil: // it has no rules, or does not know any
+	case err != nil: // the bucket has no rules, or the server does not support them
 		return nil
 	}
 	var whole struct {
-		Rules []transitions `xml:"Rule"`
+		Rules []lifecycleTransitions `xml:"Rule"`
 	}
 	if err := xml.Unmarshal(text.Bytes(), &whole); err != nil {
 		return fmt.Errorf("read the lifecycle rules: %w", err)
 	}
 	for i, r := range config.Rules {
 		expires := !r.Expiration.IsDaysNull() || !r.Expiration.IsDateNull()
-		if covers(r, b.prefix) && (expires || whole.Rules[i].archive()) {
+		if ruleAppliesTo(r, b.prefix) && (expires || whole.Rules[i].movesToArchiveStorage()) {
 			return fmt.Errorf("the bucket's lifecycle rule %.80q %w; remove the rule, or choose a prefix that it does not cover", r.ID, ErrLifecycle)
 		}
 	}
 	return nil
 }
 
-// covers reports whether a rule acts on objects below prefix.
-func covers(r lifecycle.Rule, prefix string) bool {
+func ruleAppliesTo(r lifecycle.Rule, prefix string) bool {
 	scope := cmp.Or(r.RuleFilter.And.Prefix, r.RuleFilter.Prefix, r.Prefix)
-	tagged := !r.RuleFilter.Tag.IsEmpty() || len(r.RuleFilter.And.Tags) > 0 // our objects have no tags
+	tagged := !r.RuleFilter.Tag.IsEmpty() || len(r.RuleFilter.And.Tags) > 0 // backup objects have no tags, so rules that filter by tag do not apply
 	return r.Status == "Enabled" && !tagged && (strings.HasPrefix(prefix, scope) || strings.HasPrefix(scope, prefix))
 }
 
-// lifecycleText is the key of a context's buffer, which lifecycleCopier fills with the last answer.
-type lifecycleText struct{}
+// lifecycleBufferKey is the context key of a buffer into which lifecycleCopier copies the raw body of the last response.
+type lifecycleBufferKey struct{}
 
 type lifecycleCopier struct{ next http.RoundTripper }
 
 func (c lifecycleCopier) RoundTrip(request *http.Request) (*http.Response, error) {
 	answer, err := c.next.RoundTrip(request)
-	if text, wanted := request.Context().Value(lifecycleText{}).(*bytes.Buffer); wanted && err == nil {
+	if text, wanted := request.Context().Value(lifecycleBufferKey{}).(*bytes.Buffer); wanted && err == nil {
 		text.Reset()
-		copyBody(answer, text)
+		teeResponseBody(answer, text)
 	}
 	return answer, err
 }

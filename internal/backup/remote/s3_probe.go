@@ -11,12 +11,12 @@ import (
 	"github.com/minio/minio-go/v7"
 )
 
-// probeLock is how long the scratch object is locked: in the future also by the server's clock.
-const probeLock = maxClockSkew + 5*time.Minute
+// probeLockDuration is how long the probe's test object is locked. It exceeds maxClockSkew, so the lock is in the server's future too.
+const probeLockDuration = maxClockSkew + 5*time.Minute
 
-// checkSettings looks at the bucket's versioning and lifecycle rules.
-func (b *bucket) checkSettings(t *try) (report Report, err error) {
-	if report.Versioned, err = b.versioned(t); err != nil {
+// checkSettings checks the bucket's versioning and lifecycle rules for settings that endanger backups.
+func (b *bucket) checkSettings(t *attempt) (report Report, err error) {
+	if report.Versioned, err = b.isVersioned(t); err != nil {
 		return report, err
 	}
 	if b.lock > 0 {
@@ -27,7 +27,7 @@ func (b *bucket) checkSettings(t *try) (report Report, err error) {
 	if config, _ := b.client.GetBucketVersioning(t.ctx, b.url.Bucket); config.Enabled() && !report.Versioned {
 		report.warn("the bucket keeps versions that the login may not list (s3:ListBucketVersions), so pruning frees no space")
 	}
-	t.progress()
+	t.reportProgress()
 	if err = b.checkLifecycle(t); errors.Is(err, ErrDenied) {
 		report.warn("the login may not read the bucket's lifecycle rules; make sure that no rule expires objects, because new backups reuse old objects")
 		return report, nil
@@ -35,16 +35,16 @@ func (b *bucket) checkSettings(t *try) (report Report, err error) {
 	return report, err
 }
 
-// checkLock does to the locked scratch object what a thief would. Whether the server refuses does not matter: the
-// object and its lock must be there afterwards.
+// checkLock tries to overwrite, unlock and delete the locked test object, as an attacker would. The server's answers do not matter; the object and
+// its lock must still exist afterwards.
 func (p *probe) checkLock(ctx context.Context, b *bucket) error {
-	onOldest := func(op func(t *try, version string) error) error {
-		return p.change(ctx, func(t *try) error {
-			return b.withOldest(t, p.name, func(version string) error { return op(t, version) })
+	onOldest := func(op func(t *attempt, version string) error) error {
+		return p.retryWrite(ctx, func(t *attempt) error {
+			return b.withOldestVersion(t, p.name, func(version string) error { return op(t, version) })
 		})
 	}
 	lockedUntil := func(want time.Time, otherwise string) error {
-		return onOldest(func(t *try, version string) error {
+		return onOldest(func(t *attempt, version string) error {
 			mode, until, err := b.retention(t, p.name, version)
 			if err == nil && (mode != minio.Compliance || until.Before(want)) {
 				return errors.New(otherwise)
@@ -55,11 +55,11 @@ func (p *probe) checkLock(ctx context.Context, b *bucket) error {
 	if err := lockedUntil(time.Now(), "a new object is not locked in compliance mode"); err != nil {
 		return err
 	}
-	until := time.Now().Add(probeLock + 2*time.Minute)
+	until := time.Now().Add(probeLockDuration + 2*time.Minute)
 	if err := p.ExtendLock(ctx, p.name, until); err != nil {
 		return err
 	}
-	if err := onOldest(func(t *try, version string) error { return p.tamper(t, b, version, until) }); err != nil {
+	if err := onOldest(func(t *attempt, version string) error { return p.tamperWithLockedObject(t, b, version, until) }); err != nil {
 		return err
 	}
 	if err := p.readBack(ctx); err != nil {
@@ -68,24 +68,24 @@ func (p *probe) checkLock(ctx context.Context, b *bucket) error {
 	if err := lockedUntil(until, "an object's lock cannot be extended, or can be shortened"); err != nil {
 		return err
 	}
-	// This takes away what hides the object, and shows that pruning can tell a lock from a failure.
+	// Delete removes the delete marker and newer versions, and proves that pruning can tell a lock from a failure.
 	if err := p.Delete(ctx, p.name); !errors.Is(err, ErrLocked) {
 		return cmp.Or(err, errors.New("the deletion of a locked object was accepted"))
 	}
 	return nil
 }
 
-func (p *probe) tamper(t *try, b *bucket, version string, until time.Time) error {
+func (p *probe) tamperWithLockedObject(t *attempt, b *bucket, version string, until time.Time) error {
 	_, overwritten := b.client.PutObject(t.ctx, b.url.Bucket, b.prefix+p.name, strings.NewReader("x"), 1,
 		minio.PutObjectOptions{SendContentMd5: true, DisableContentSha256: true})
 	for _, err := range []error{
-		b.explain(overwritten),
+		b.classifyError(overwritten),
 		b.setRetention(t, p.name, version, until.Add(-time.Minute)),
 		b.remove(t, p.name, minio.RemoveObjectOptions{VersionID: version, GovernanceBypass: true}),
 		b.remove(t, p.name, minio.RemoveObjectOptions{VersionID: version}),
 		b.remove(t, p.name, minio.RemoveObjectOptions{}),
 	} {
-		if err != nil && !refused(err) {
+		if err != nil && !isRefusal(err) {
 			return err
 		}
 	}

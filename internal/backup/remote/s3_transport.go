@@ -9,16 +9,16 @@ import (
 )
 
 const (
-	requestTries = 4
-	smallBody    = 4 << 10
+	maxRequestAttempts  = 4
+	maxRetriedBodyBytes = 4 << 10
 )
 
-// repeater repeats a small request that a busy server has refused. An operation can be many requests, such as the pages
-// of a listing. If each refusal began it anew, it would never end on a server that refuses every tenth.
-type repeater struct{ next http.RoundTripper }
+// busyRetryTransport retries a small request that a busy server has refused. One operation, such as a listing, can need many requests. If each
+// refusal restarted the operation, it might never finish on a server that refuses every tenth request.
+type busyRetryTransport struct{ next http.RoundTripper }
 
-func (r repeater) RoundTrip(request *http.Request) (_ *http.Response, err error) {
-	if request.ContentLength < 0 || request.ContentLength > smallBody {
+func (r busyRetryTransport) RoundTrip(request *http.Request) (_ *http.Response, err error) {
+	if request.ContentLength < 0 || request.ContentLength > maxRetriedBodyBytes {
 		return r.next.RoundTrip(request)
 	}
 	var body []byte
@@ -28,14 +28,14 @@ func (r repeater) RoundTrip(request *http.Request) (_ *http.Response, err error)
 			return nil, err
 		}
 	}
-	pauses := wait.Backoff{First: firstPause, Most: longestPause}
+	pauses := wait.Backoff{First: initialRetryDelay, Most: maxRetryDelay}
 	for tries := 1; ; tries++ {
 		again := request.Clone(request.Context())
 		if again.Body = nil; len(body) > 0 {
 			again.Body = io.NopCloser(bytes.NewReader(body))
 		}
 		answer, err := r.next.RoundTrip(again)
-		if err != nil || !busy(answer.StatusCode) || tries == requestTries {
+		if err != nil || !isBusyStatus(answer.StatusCode) || tries == maxRequestAttempts {
 			return answer, err
 		}
 		answer.Body.Close()
@@ -43,7 +43,7 @@ func (r repeater) RoundTrip(request *http.Request) (_ *http.Response, err error)
 	}
 }
 
-func busy(status int) bool {
+func isBusyStatus(status int) bool {
 	switch status {
 	case http.StatusTooManyRequests, http.StatusInternalServerError, http.StatusBadGateway, http.StatusServiceUnavailable, http.StatusGatewayTimeout:
 		return true

@@ -9,19 +9,19 @@ import (
 	"github.com/minio/minio-go/v7"
 )
 
-// version is one content that a name has had, or a delete marker.
-type version struct {
+// objectVersion is one version of an S3 object, or a delete marker.
+type objectVersion struct {
 	id, etag       string
 	size           int64
 	modified       time.Time
 	latest, marker bool
 }
 
-// history is the versions of a name as they were listed.
-type history []version
+// versionHistory holds the versions of one object, in the order of the listing.
+type versionHistory []objectVersion
 
-// oldest returns the first content. Times may be whole seconds; then the order decides, which is newest first.
-func (h history) oldest() (oldest version, found bool) {
+// oldest returns the oldest version that is not a delete marker. Equal times are resolved by the listing's order, which is newest first.
+func (h versionHistory) oldest() (oldest objectVersion, found bool) {
 	for _, v := range h {
 		if !v.marker && (!found || oldest.latest || !v.latest && !v.modified.After(oldest.modified)) {
 			oldest, found = v, true
@@ -30,59 +30,61 @@ func (h history) oldest() (oldest version, found bool) {
 	return oldest, found
 }
 
-// hides reports whether a plain read would miss the content of v. A repeated Put hides nothing.
-func (h history) hides(v version) bool {
-	return slices.ContainsFunc(h, func(top version) bool { return top.latest && (top.marker || top.size != v.size || top.etag != v.etag) })
+// hidesVersion reports whether a read without a version id would return something other than v's content. A repeated Put hides nothing.
+func (h versionHistory) hidesVersion(v objectVersion) bool {
+	return slices.ContainsFunc(h, func(top objectVersion) bool {
+		return top.latest && (top.marker || top.size != v.size || top.etag != v.etag)
+	})
 }
 
-// versioned reports whether the bucket may have versions, and the login may list them.
-func (b *bucket) versioned(t *try) (bool, error) {
+// isVersioned reports whether the bucket may contain object versions, and the login may list them.
+func (b *bucket) isVersioned(t *attempt) (bool, error) {
 	if known := b.hasVersions.Load(); known != nil {
 		return *known, nil
 	}
 	config, err := b.client.GetBucketVersioning(t.ctx, b.url.Bucket)
 	versioned := config.Enabled() || config.Suspended()
-	if err = b.explain(err); versioned || errors.Is(err, ErrDenied) {
-		_, err = b.entries(t, ProbePrefix, true)
+	if err = b.classifyError(err); versioned || errors.Is(err, ErrDenied) {
+		_, err = b.listVersions(t, ProbePrefix, true)
 		versioned = err == nil
 	}
-	if refused(err) || otherDocument(err) {
-		_, err = b.entries(t, ProbePrefix, false) // a login that may do nothing today tells nothing about the bucket
+	if isRefusal(err) || isUnexpectedXML(err) {
+		_, err = b.listVersions(t, ProbePrefix, false) // if the login cannot list at all, the refusal says nothing about versioning
 	}
 	if err != nil {
 		return false, err
 	}
 	b.hasVersions.Store(&versioned)
-	t.progress()
+	t.reportProgress()
 	return versioned, nil
 }
 
-// oldestVersion is what the last listing has shown of a name.
+// oldestVersion is the id of an object's oldest version, as the last listing showed it.
 type oldestVersion struct {
 	id    string
 	alone bool // there was no other version, and no delete marker
 }
 
-func (b *bucket) knownOldest(name string) (oldestVersion, bool) {
+func (b *bucket) cachedOldestVersion(name string) (oldestVersion, bool) {
 	found, _ := b.oldest.Load(name)
 	v, ok := found.(oldestVersion)
 	return v, ok
 }
 
-// withOldest calls op with the ID of a name's oldest version, or with "" in a bucket without versions.
-func (b *bucket) withOldest(t *try, name string, op func(version string) error) error {
-	if versioned, err := b.versioned(t); err != nil {
+// withOldestVersion calls op with the ID of an object's oldest version, or with "" if the bucket is not versioned.
+func (b *bucket) withOldestVersion(t *attempt, name string, op func(version string) error) error {
+	if versioned, err := b.isVersioned(t); err != nil {
 		return err
 	} else if !versioned {
 		return op("")
 	}
-	if known, ok := b.knownOldest(name); ok {
+	if known, ok := b.cachedOldestVersion(name); ok {
 		if err := op(known.id); !errors.Is(err, ErrNotFound) {
 			return err
 		}
 		b.oldest.Delete(name)
 	}
-	entries, err := b.entries(t, name, true)
+	entries, err := b.listVersions(t, name, true)
 	if err != nil {
 		return err
 	}
@@ -94,20 +96,20 @@ func (b *bucket) withOldest(t *try, name string, op func(version string) error) 
 	return op(oldest.id)
 }
 
-// deleteVersions deletes the oldest version last, so that no other ever takes its place.
-func (b *bucket) deleteVersions(t *try, name string) error {
-	entries, err := b.entries(t, name, true)
+// deleteVersions deletes all versions of an object, the oldest last, so that a newer version never becomes the one that is read.
+func (b *bucket) deleteVersions(t *attempt, name string) error {
+	entries, err := b.listVersions(t, name, true)
 	if err != nil {
 		return err
 	}
 	all := entries[name]
 	if oldest, ok := all.oldest(); ok {
-		all = append(slices.DeleteFunc(all, func(v version) bool { return v.id == oldest.id }), oldest)
+		all = append(slices.DeleteFunc(all, func(v objectVersion) bool { return v.id == oldest.id }), oldest)
 	}
 	b.oldest.Delete(name)
 	for _, v := range all {
 		err := b.remove(t, name, minio.RemoveObjectOptions{VersionID: v.id})
-		if refused(err) { // providers differ in how they say "locked"
+		if isRefusal(err) { // ask for the lock, because providers report a locked object in different ways
 			if _, until, askErr := b.retention(t, name, v.id); errors.Is(askErr, ErrUnavailable) {
 				return askErr
 			} else if time.Since(until) < maxClockSkew {
@@ -121,9 +123,9 @@ func (b *bucket) deleteVersions(t *try, name string) error {
 	return nil
 }
 
-// checkLockable keeps requests for locks from servers that ignore them, or take them for a new content.
-func (b *bucket) checkLockable(t *try) error {
-	versioned, err := b.versioned(t)
+// checkLockable fails for an unversioned bucket, whose server might ignore a lock request or store it as the object's content.
+func (b *bucket) checkLockable(t *attempt) error {
+	versioned, err := b.isVersioned(t)
 	if err == nil && !versioned {
 		return fmt.Errorf("object lock is %w: bucket %s keeps no versions, or the login may not list them; use a bucket that was created with object lock",
 			ErrUnsupported, b.url.Bucket)
@@ -131,13 +133,13 @@ func (b *bucket) checkLockable(t *try) error {
 	return err
 }
 
-func (b *bucket) extendLock(t *try, name string, until time.Time) error {
+func (b *bucket) extendLock(t *attempt, name string, until time.Time) error {
 	if err := b.checkLockable(t); err != nil {
 		return err
 	}
-	return b.withOldest(t, name, func(version string) error {
+	return b.withOldestVersion(t, name, func(version string) error {
 		err := b.setRetention(t, name, version, until)
-		if refused(err) { // as it must be if the lock is longer already
+		if isRefusal(err) { // a refusal is expected if the object is already locked for longer
 			if _, present, askErr := b.retention(t, name, version); errors.Is(askErr, ErrUnavailable) || !present.Before(until) {
 				return askErr
 			}
@@ -146,20 +148,22 @@ func (b *bucket) extendLock(t *try, name string, until time.Time) error {
 	})
 }
 
-func (b *bucket) setRetention(t *try, name, version string, until time.Time) error {
-	defer t.progress()
-	return b.explain(b.client.PutObjectRetention(t.ctx, b.url.Bucket, b.prefix+name,
-		minio.PutObjectRetentionOptions{Mode: new(minio.Compliance), RetainUntilDate: new(lockTime(until)), VersionID: version}))
+func (b *bucket) setRetention(t *attempt, name, version string, until time.Time) error {
+	defer t.reportProgress()
+	return b.classifyError(b.client.PutObjectRetention(t.ctx, b.url.Bucket, b.prefix+name,
+		minio.PutObjectRetentionOptions{Mode: new(minio.Compliance), RetainUntilDate: new(roundUpToSecond(until)), VersionID: version}))
 }
 
-func (b *bucket) retention(t *try, name, version string) (minio.RetentionMode, time.Time, error) {
-	defer t.progress()
+func (b *bucket) retention(t *attempt, name, version string) (minio.RetentionMode, time.Time, error) {
+	defer t.reportProgress()
 	mode, until, err := b.client.GetObjectRetention(t.ctx, b.url.Bucket, b.prefix+name, version)
 	if err != nil || mode == nil || until == nil {
-		return "", time.Time{}, b.explain(err)
+		return "", time.Time{}, b.classifyError(err)
 	}
 	return *mode, *until, nil
 }
 
-// lockTime rounds up to the whole seconds that servers keep.
-func lockTime(t time.Time) time.Time { return t.Add(time.Second - 1).Truncate(time.Second).UTC() }
+// roundUpToSecond rounds a lock's expiry up to whole seconds, which is the precision that servers store.
+func roundUpToSecond(t time.Time) time.Time {
+	return t.Add(time.Second - 1).Truncate(time.Second).UTC()
+}

@@ -13,12 +13,12 @@ import (
 )
 
 const (
-	sftpPacket   = 32 << 10 // what every server takes
-	sftpInFlight = 64       // packets of one transfer that await their answer
-	nearlyFull   = 1 << 20  // free bytes
+	sftpPacketBytes     = 32 << 10 // the largest packet that every server accepts
+	sftpPacketsInFlight = 64       // unanswered packets allowed per transfer
+	minFreeBytes        = 1 << 20  // a disk with less free space counts as full
 )
 
-// sftpFiles is the file system of an SFTP server. It syncs where the server has OpenSSH's extension for that.
+// sftpFiles implements fileSystem on an SFTP server. It syncs files only if the server has OpenSSH's fsync extension.
 type sftpFiles struct{ client *sftp.Client }
 
 func (s sftpFiles) canSync() bool {
@@ -29,7 +29,7 @@ func (s sftpFiles) canSync() bool {
 func (s sftpFiles) writeFile(name string, content io.Reader) error {
 	f, err := s.client.OpenFile(name, os.O_WRONLY|os.O_CREATE|os.O_TRUNC)
 	if err == nil {
-		if _, err = f.ReadFromWithConcurrency(content, sftpInFlight); err == nil && s.canSync() {
+		if _, err = f.ReadFromWithConcurrency(content, sftpPacketsInFlight); err == nil && s.canSync() {
 			err = f.Sync()
 		}
 		err = cmp.Or(err, f.Close())
@@ -37,7 +37,7 @@ func (s sftpFiles) writeFile(name string, content io.Reader) error {
 	return s.writeError(name, err)
 }
 
-// writeError finds the cause: the protocol says only "failure" for a full disk.
+// writeError explains a failed write. SFTP reports a full disk only as "failure", so it asks the server for its free space.
 func (s sftpFiles) writeError(name string, err error) error {
 	if err == nil {
 		return nil
@@ -46,14 +46,14 @@ func (s sftpFiles) writeError(name string, err error) error {
 	if _, vague := errors.AsType[*sftp.StatusError](err); !vague {
 		return fmt.Errorf("in %s: %w", dir, err)
 	}
-	if disk, statErr := s.client.StatVFS(dir); statErr == nil && (disk.Blocks > 0 && disk.Bavail*disk.Frsize < nearlyFull || disk.Files > 0 && disk.Favail == 0) {
+	if disk, statErr := s.client.StatVFS(dir); statErr == nil && (disk.Blocks > 0 && disk.Bavail*disk.Frsize < minFreeBytes || disk.Files > 0 && disk.Favail == 0) {
 		return fmt.Errorf("%w: no space is left in %s", ErrFull, dir)
 	}
 	return fmt.Errorf("in %s: %w; the disk or the user's quota may be full, or the disk may be read-only", dir, err)
 }
 
-func (s sftpFiles) readRange(t *try, name string, offset, length int64) ([]byte, error) {
-	// Neither the size nor closing costs a round trip of its own.
+func (s sftpFiles) readRange(t *attempt, name string, offset, length int64) ([]byte, error) {
+	// Get the size concurrently and close in the background, so that neither costs an extra round trip.
 	var info fs.FileInfo
 	stat := make(chan error, 1)
 	go func() {
@@ -69,10 +69,10 @@ func (s sftpFiles) readRange(t *try, name string, offset, length int64) ([]byte,
 	if err := <-stat; err != nil {
 		return nil, err
 	}
-	return readParts(t, f, offset, min(length, info.Size()-offset), sftpPacket, sftpInFlight)
+	return readParts(t, f, offset, min(length, info.Size()-offset), sftpPacketBytes, sftpPacketsInFlight)
 }
 
-func (s sftpFiles) readDir(t *try, name string) ([]fs.FileInfo, error) {
+func (s sftpFiles) readDir(t *attempt, name string) ([]fs.FileInfo, error) {
 	return s.client.ReadDirContext(t.ctx, name)
 }
 
@@ -92,7 +92,7 @@ func (s sftpFiles) mkdir(name string) error {
 	return s.writeError(name, err)
 }
 
-// syncDir does its best: the protocol does not promise that a directory can be opened as a file.
+// syncDir syncs a directory if possible, and ignores errors: SFTP does not guarantee that a directory can be opened as a file.
 func (s sftpFiles) syncDir(name string) error {
 	if !s.canSync() {
 		return nil
@@ -109,7 +109,7 @@ func (s sftpFiles) rename(from, to string) error {
 		return s.client.PosixRename(from, to)
 	}
 	err := s.client.Rename(from, to)
-	if err != nil { // a plain rename replaces nothing, but a name has only one content
+	if err != nil { // a plain rename cannot overwrite, but an existing file of that name has the same content
 		if _, statErr := s.client.Stat(to); statErr == nil {
 			return s.remove(from)
 		}

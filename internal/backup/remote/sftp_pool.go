@@ -14,26 +14,26 @@ import (
 	"golang.org/x/crypto/ssh"
 )
 
-// maxConnections bounds the connections to one server. Each has at most 2 MiB on its way, which is SSH's window.
+// maxConnections limits the connections to one SFTP server. Several are needed because SSH's window allows only 2 MiB in flight on each.
 const maxConnections = 4
 
-// sftpPool is the volume on an SFTP server. Tries share its connections; it adds one while all are busy.
+// sftpPool shares connections to one SFTP server among operations. It opens another connection when all are busy.
 type sftpPool struct {
 	dialer  sshDialer
-	dialing chan struct{} // holds a value while a try dials
+	dialing chan struct{} // capacity 1: full while a connection is being opened
 
-	mu          sync.Mutex // guards what follows, and the tries of each connection
+	mu          sync.Mutex // guards the fields below, and each connection's tries
 	connections []*sftpConn
-	atLimit     bool // the server has refused a further connection
+	atLimit     bool // the server has refused an additional connection
 	closed      bool
 }
 
 func newSFTP(u URL, login Login) (*fileTree, error) {
 	dialer, err := newSSHDialer(u, login)
-	return &fileTree{root: u.Path, volume: &sftpPool{dialer: dialer, dialing: make(chan struct{}, 1)}}, err
+	return &fileTree{root: u.Path, fileSystemProvider: &sftpPool{dialer: dialer, dialing: make(chan struct{}, 1)}}, err
 }
 
-func (p *sftpPool) use(t *try, op func(fileSystem) error) error {
+func (p *sftpPool) withFileSystem(t *attempt, op func(fileSystem) error) error {
 	c, err := p.acquire(t)
 	if err != nil {
 		return err
@@ -45,7 +45,7 @@ func (p *sftpPool) use(t *try, op func(fileSystem) error) error {
 		}
 	})()
 	switch err = op(sftpFiles{c.client}); {
-	case c.lost.Load(): // also without an error: the library takes the end of the connection for the end of a listing
+	case c.lost.Load(): // even without an error: the library mistakes a closed connection for the end of a listing
 		return fmt.Errorf("%w: the connection to %s was lost", ErrUnavailable, p.dialer.address)
 	case errors.Is(err, fs.ErrPermission):
 		return fmt.Errorf("%w for user %s: %w", ErrDenied, p.dialer.user, err)
@@ -53,11 +53,11 @@ func (p *sftpPool) use(t *try, op func(fileSystem) error) error {
 	return err
 }
 
-func (p *sftpPool) acquire(t *try) (*sftpConn, error) {
+func (p *sftpPool) acquire(t *attempt) (*sftpConn, error) {
 	select {
 	case p.dialing <- struct{}{}:
 	default:
-		if c := p.take(t, true); c != nil {
+		if c := p.takeLeastBusy(t, true); c != nil {
 			return c, nil
 		}
 		select {
@@ -67,11 +67,11 @@ func (p *sftpPool) acquire(t *try) (*sftpConn, error) {
 		}
 	}
 	defer func() { <-p.dialing }()
-	if c := p.take(t, false); c != nil {
+	if c := p.takeLeastBusy(t, false); c != nil {
 		return c, nil
 	}
-	err := p.add(t)
-	if c := p.take(t, true); c != nil {
+	err := p.addConnection(t)
+	if c := p.takeLeastBusy(t, true); c != nil {
 		return c, nil
 	}
 	if err == nil {
@@ -80,8 +80,8 @@ func (p *sftpPool) acquire(t *try) (*sftpConn, error) {
 	return nil, err
 }
 
-// take gives t the least busy connection. Unless evenBusy, it returns nil if a further one would be better.
-func (p *sftpPool) take(t *try, evenBusy bool) *sftpConn {
+// takeLeastBusy assigns t to the least busy connection. Unless evenBusy is set, it returns nil if opening a new connection would be better.
+func (p *sftpPool) takeLeastBusy(t *attempt, evenBusy bool) *sftpConn {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	if p.connections = slices.DeleteFunc(p.connections, func(c *sftpConn) bool { return c.lost.Load() }); len(p.connections) == 0 {
@@ -92,17 +92,17 @@ func (p *sftpPool) take(t *try, evenBusy bool) *sftpConn {
 		return nil
 	}
 	c.tries[t] = true
-	t.progress()
+	t.reportProgress()
 	return c
 }
 
-func (p *sftpPool) release(c *sftpConn, t *try) {
+func (p *sftpPool) release(c *sftpConn, t *attempt) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	delete(c.tries, t)
 }
 
-func (p *sftpPool) add(t *try) error {
+func (p *sftpPool) addConnection(t *attempt) error {
 	c, err := p.connect(t.ctx)
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -122,7 +122,7 @@ func (p *sftpPool) connect(ctx context.Context) (*sftpConn, error) {
 	if err != nil {
 		return nil, err
 	}
-	c := &sftpConn{pool: p, ssh: client, tries: map[*try]bool{}}
+	c := &sftpConn{pool: p, ssh: client, tries: map[*attempt]bool{}}
 	defer context.AfterFunc(ctx, func() { c.Close() })()
 	if err := c.start(); err != nil {
 		c.Close()
@@ -141,7 +141,7 @@ func (p *sftpPool) close() error {
 	return nil
 }
 
-// sftpConn is one connection. The SFTP client reads and writes through it, so that it sees progress and loss.
+// sftpConn is one SSH connection of the pool. The SFTP client's traffic passes through it, so that it notices progress and a lost connection.
 type sftpConn struct {
 	pool     *sftpPool
 	ssh      *ssh.Client
@@ -149,7 +149,7 @@ type sftpConn struct {
 	requests io.Writer
 	answers  io.Reader
 	lost     atomic.Bool
-	tries    map[*try]bool
+	tries    map[*attempt]bool
 }
 
 func (c *sftpConn) start() error {
@@ -170,7 +170,7 @@ func (c *sftpConn) start() error {
 	return err
 }
 
-// Read counts any answer as progress of all tries: the server answers in order, so theirs have come closer.
+// Read counts any response as progress for all operations on the connection, because the server answers requests in order.
 func (c *sftpConn) Read(p []byte) (int, error) {
 	n, err := c.answers.Read(p)
 	if err != nil {
@@ -179,7 +179,7 @@ func (c *sftpConn) Read(p []byte) (int, error) {
 	c.pool.mu.Lock()
 	defer c.pool.mu.Unlock()
 	for t := range c.tries {
-		t.progress()
+		t.reportProgress()
 	}
 	return n, err
 }

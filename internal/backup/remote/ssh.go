@@ -13,7 +13,7 @@ import (
 	"golang.org/x/crypto/ssh"
 )
 
-// hostKeyKinds are the algorithms of each kind of host key. A fingerprint does not tell its kind, so they are asked for in turn.
+// hostKeyKinds lists the algorithms for each type of SSH host key. A fingerprint does not reveal its key's type, so the types are tried in turn.
 var hostKeyKinds = [][]string{
 	{ssh.KeyAlgoED25519}, {ssh.KeyAlgoECDSA256}, {ssh.KeyAlgoECDSA384}, {ssh.KeyAlgoECDSA521}, {ssh.KeyAlgoRSASHA512, ssh.KeyAlgoRSASHA256, ssh.KeyAlgoRSA},
 }
@@ -24,7 +24,7 @@ func (u URL) SSHAddress() string {
 	return net.JoinHostPort(parts.Hostname(), cmp.Or(parts.Port(), "22"))
 }
 
-// ScanHostKey returns the fingerprint of the key that an SFTP server shows. It sends no login.
+// ScanHostKey returns the fingerprint of an SFTP server's host key, without sending any credentials.
 func ScanHostKey(ctx context.Context, u URL) (string, error) {
 	ctx, cancel := context.WithTimeout(ctx, probeTimeout)
 	defer cancel()
@@ -62,13 +62,13 @@ func newSSHDialer(u URL, login Login) (sshDialer, error) {
 	return d, nil
 }
 
-// dial logs in if the server has one of the pinned keys.
+// dial connects and logs in, but only if the server has one of the pinned host keys.
 func (d sshDialer) dial(ctx context.Context) (*ssh.Client, error) {
 	var mismatch error
 	for kinds := slices.Clone(hostKeyKinds); len(kinds) > 0; {
 		client, key, err := d.handshake(ctx, kinds)
 		if errors.Is(err, ErrUnsupported) && mismatch != nil {
-			break // it has no further key
+			break // the server has no other host key
 		}
 		if !errors.Is(err, ErrUntrusted) {
 			return client, err
@@ -80,7 +80,7 @@ func (d sshDialer) dial(ctx context.Context) (*ssh.Client, error) {
 	return nil, mismatch
 }
 
-// handshake returns the server's key if it is not among the pinned ones.
+// handshake opens an SSH connection. If the server's host key is not pinned, it returns that key with the error.
 func (d sshDialer) handshake(ctx context.Context, kinds [][]string) (*ssh.Client, ssh.PublicKey, error) {
 	tcp, err := new(net.Dialer).DialContext(ctx, "tcp", d.address)
 	if err != nil {
@@ -107,14 +107,14 @@ func (d sshDialer) handshake(ctx context.Context, kinds [][]string) (*ssh.Client
 			ErrUntrusted, d.address, ssh.FingerprintSHA256(unknown))
 	case noCommonAlgorithm:
 		return nil, nil, fmt.Errorf("%w: %w", ErrUnsupported, err)
-	case authFailed(err):
+	case isAuthFailure(err):
 		return nil, nil, fmt.Errorf("%w: %s does not accept this key or password for user %s", ErrLogin, d.address, d.user)
 	}
 	return nil, nil, fmt.Errorf("%w: %s: %w", ErrUnavailable, d.address, cmp.Or(ctx.Err(), err))
 }
 
-// authFailed goes by the text: the library has no error value for it. Message 51 is a refusal in place of a prompt.
-func authFailed(err error) bool {
+// isAuthFailure matches the error's text, because the SSH library has no error value for a failed login. Message 51 is USERAUTH_FAILURE.
+func isAuthFailure(err error) bool {
 	return slices.ContainsFunc([]string{"unable to authenticate", "authentication failures", "unexpected message type 51"},
 		func(text string) bool { return strings.Contains(err.Error(), text) })
 }

@@ -20,7 +20,7 @@ type scripted struct {
 	do func(content io.Reader) error
 }
 
-func (s scripted) put(t *try, _ string, data *upload) error { return s.do(t.sending(data)) }
+func (s scripted) put(t *attempt, _ string, data *putBody) error { return s.do(t.uploadReader(data)) }
 
 func scriptedStore(t *testing.T, options Options, do func(io.Reader) error) *store {
 	s, err := open(t.Context(), URL{Scheme: Directory}, Login{}, options)
@@ -117,23 +117,23 @@ func TestInvalidNames(t *testing.T) {
 }
 
 func TestOldestVersion(t *testing.T) {
-	at := func(id string, second int64) version {
-		return version{id: id, etag: id, modified: time.Unix(second, 0)}
+	at := func(id string, second int64) objectVersion {
+		return objectVersion{id: id, etag: id, modified: time.Unix(second, 0)}
 	}
-	latest := func(v version) version { v.latest = true; return v }
-	marker := version{marker: true}
-	for name, h := range map[string]history{
+	latest := func(v objectVersion) objectVersion { v.latest = true; return v }
+	marker := objectVersion{marker: true}
+	for name, h := range map[string]versionHistory{
 		"alone":         {latest(at("ours", 1))},
-		"written twice": {latest(version{id: "again", etag: "ours"}), at("ours", 1)},
+		"written twice": {latest(objectVersion{id: "again", etag: "ours"}), at("ours", 1)},
 		"deleted":       {latest(marker), at("ours", 1), marker},
 		"in one second": {latest(at("c", 1)), at("b", 1), at("ours", 1)},
 		"oldest first":  {at("ours", 1), at("b", 2), latest(at("c", 3))},
 	} {
-		if v, _ := h.oldest(); v.id != "ours" || h.hides(v) == slices.Contains([]string{"alone", "written twice"}, name) {
-			t.Errorf("%s: got %q, hidden: %v", name, v.id, h.hides(v))
+		if v, _ := h.oldest(); v.id != "ours" || h.hidesVersion(v) == slices.Contains([]string{"alone", "written twice"}, name) {
+			t.Errorf("%s: got %q, hidden: %v", name, v.id, h.hidesVersion(v))
 		}
 	}
-	if _, ok := (history{latest(marker)}).oldest(); ok {
+	if _, ok := (versionHistory{latest(marker)}).oldest(); ok {
 		t.Error("a delete marker counts as content")
 	}
 }

@@ -15,28 +15,27 @@ import (
 	"github.com/isonomia-mesh/isonomia/internal/wait"
 )
 
-// throttleStep is the most bytes for which Options.Throttle is asked at once.
-const throttleStep = 32 << 10
+const maxThrottleStepBytes = 32 << 10
 
 var errStalled = errors.New("no progress")
 
-// try is one attempt at an operation. Its context ends if progress is not called for a while.
-type try struct {
+// attempt is one try at an operation on the remote. Its context is cancelled if progress is not called within the timeout.
+type attempt struct {
 	ctx      context.Context
-	up, down limit
+	up, down rateLimit
 	timeout  time.Duration
 	watchdog *time.Timer
-	waiting  atomic.Bool // for a limit
+	waiting  atomic.Bool // blocked by a rate limit
 }
 
-// runTry returns when the try's context ends even if op does not: nothing interrupts a call to a dead NFS server.
-func runTry[T any](ctx context.Context, s *store, timeout time.Duration, op func(*try) (T, error)) (none T, _ error) {
+// runAttempt runs op in a goroutine, and returns when the attempt's context ends even if op hangs: a call to a dead NFS server cannot be interrupted.
+func runAttempt[T any](ctx context.Context, s *store, timeout time.Duration, op func(*attempt) (T, error)) (none T, _ error) {
 	if ctx.Err() != nil {
 		return none, ctx.Err()
 	}
 	tryCtx, cancel := context.WithCancelCause(ctx)
 	defer cancel(nil)
-	t := &try{ctx: tryCtx, up: s.up, down: s.down, timeout: timeout}
+	t := &attempt{ctx: tryCtx, up: s.up, down: s.down, timeout: timeout}
 	t.watchdog = time.AfterFunc(timeout, func() {
 		if !t.waiting.Load() {
 			cancel(errStalled)
@@ -53,7 +52,7 @@ func runTry[T any](ctx context.Context, s *store, timeout time.Duration, op func
 	}()
 	select {
 	case err := <-done:
-		if tryCtx.Err() == nil { // else a listing may have ended early without an error
+		if tryCtx.Err() == nil { // after a cancellation, a listing may have ended early without an error
 			return result, err
 		}
 	case <-tryCtx.Done():
@@ -64,36 +63,35 @@ func runTry[T any](ctx context.Context, s *store, timeout time.Duration, op func
 	return none, fmt.Errorf("%w: %w for %v", ErrUnavailable, errStalled, timeout)
 }
 
-func (t *try) progress() { t.watchdog.Reset(t.timeout) }
+func (t *attempt) reportProgress() { t.watchdog.Reset(t.timeout) }
 
-// moved counts n bytes as progress, and waits for the limit. That wait is no stall.
-func (t *try) moved(l limit, n int) error {
+// countTransfer counts n bytes as progress, and waits for the rate limit. That wait does not count as a stall.
+func (t *attempt) countTransfer(l rateLimit, n int) error {
 	t.waiting.Store(true)
 	defer t.waiting.Store(false)
-	defer t.progress()
+	defer t.reportProgress()
 	return l.wait(t.ctx, n)
 }
 
-// limit slows the transfers in one direction.
-type limit struct {
-	rate     *rate.Limiter                    // or nil
-	throttle func(context.Context, int) error // or nil
-	step     int                              // bytes to read at once: servers end a request that is silent for long
+type rateLimit struct {
+	rate     *rate.Limiter                    // nil for no fixed limit
+	throttle func(context.Context, int) error // optional; see Options.Throttle
+	step     int                              // most bytes to read at once, because servers abort a request that is silent for long
 }
 
-func newLimit(bytesPerSecond int64, throttle func(context.Context, int) error) limit {
-	l := limit{throttle: throttle, step: math.MaxInt}
+func newRateLimit(bytesPerSecond int64, throttle func(context.Context, int) error) rateLimit {
+	l := rateLimit{throttle: throttle, step: math.MaxInt}
 	if bytesPerSecond > 0 {
-		l.step = int(max(1, bytesPerSecond/20)) // as the burst it covers the time by which a sleep may be late
+		l.step = int(max(1, bytesPerSecond/20)) // also the limiter's burst, which makes up for sleeps that end late
 		l.rate = rate.NewLimiter(rate.Limit(bytesPerSecond), l.step)
 	}
 	if throttle != nil {
-		l.step = min(l.step, throttleStep)
+		l.step = min(l.step, maxThrottleStepBytes)
 	}
 	return l
 }
 
-func (l limit) wait(ctx context.Context, n int) error {
+func (l rateLimit) wait(ctx context.Context, n int) error {
 	for rest := n; l.rate != nil && rest > 0 && ctx.Err() == nil; rest -= l.step {
 		if delay := l.rate.ReserveN(time.Now(), min(rest, l.step)).Delay(); delay > 0 {
 			wait.For(ctx, delay)
@@ -105,21 +103,21 @@ func (l limit) wait(ctx context.Context, n int) error {
 	return ctx.Err()
 }
 
-// upload lends the data of a Put to its tries, which may outlive it.
-type upload struct {
+// putBody shares the data of a Put with its attempts, which may still be running after Put has returned.
+type putBody struct {
 	size int64
 
 	mu   sync.RWMutex
 	data []byte // nil once Put has returned
 }
 
-func (u *upload) release() {
+func (u *putBody) release() {
 	u.mu.Lock()
 	defer u.mu.Unlock()
 	u.data = nil
 }
 
-func (u *upload) ReadAt(p []byte, offset int64) (int, error) {
+func (u *putBody) ReadAt(p []byte, offset int64) (int, error) {
 	u.mu.RLock()
 	defer u.mu.RUnlock()
 	if u.data == nil {
@@ -128,28 +126,28 @@ func (u *upload) ReadAt(p []byte, offset int64) (int, error) {
 	return copy(p, u.data[offset:]), nil
 }
 
-func (u *upload) reader() io.Reader { return io.NewSectionReader(u, 0, u.size) }
+func (u *putBody) reader() io.Reader { return io.NewSectionReader(u, 0, u.size) }
 
-// meteredReader passes what it reads through try.moved.
+// meteredReader reports what it reads as an attempt's progress, and applies a rate limit.
 type meteredReader struct {
 	source io.Reader
-	try    *try
-	limit  limit
+	try    *attempt
+	limit  rateLimit
 }
 
 func (r meteredReader) Read(p []byte) (int, error) {
 	n, err := r.source.Read(p[:min(len(p), r.limit.step)])
-	if ended := r.try.moved(r.limit, n); ended != nil {
+	if ended := r.try.countTransfer(r.limit, n); ended != nil {
 		return 0, ended
 	}
 	return n, err
 }
 
-func (t *try) sending(u *upload) io.Reader { return meteredReader{u.reader(), t, t.up} }
+func (t *attempt) uploadReader(u *putBody) io.Reader { return meteredReader{u.reader(), t, t.up} }
 
-// newBuffer makes room for a read whose size the remote has named.
+// newBuffer allocates a buffer of a size that the remote has reported, and refuses implausibly large sizes.
 func newBuffer(size int64) ([]byte, error) {
-	if size > maxRead {
+	if size > maxReadBytes {
 		return nil, fmt.Errorf("the remote reports a size of %d bytes, which is more than Isonomia reads in one request", size)
 	}
 	return make([]byte, max(size, 0)), nil

@@ -28,48 +28,48 @@ const (
 	Directory Scheme = "file"
 )
 
-// Addressing says where an S3 request names its bucket. The values are those of the parameter path-style.
+// Addressing says whether S3 requests put the bucket in the host name or the path. Its values are those of the URL parameter path-style.
 type Addressing string
 
 const (
-	AutoStyle Addressing = "" // in the host name for the providers that want it there, else in the path
+	AutoStyle Addressing = "" // in the host name for providers known to need that, otherwise in the path
 	PathStyle Addressing = "true"
 	HostStyle Addressing = "false"
 )
 
 const (
-	maxURL   = 2048
-	urlForms = "write s3://BUCKET/PREFIX?endpoint=https://HOST, sftp://USER@HOST/PATH or file:///PATH"
-	homeDir  = "/~"
+	maxURLLength   = 2048
+	urlSyntaxHint  = "write s3://BUCKET/PREFIX?endpoint=https://HOST, sftp://USER@HOST/PATH or file:///PATH"
+	sftpHomePrefix = "/~"
 )
 
-// URL says where a remote is. It holds no secret. ParseURL reads what String writes.
+// URL is the location of a backup remote. It contains no secrets. ParseURL and String convert it from and to text.
 type URL struct {
 	Scheme Scheme
 	// Path is a directory's absolute path, or the prefix in a bucket without outer slashes. On an SFTP server a
 	// relative path starts at the user's home.
 	Path string
 
-	// SFTP.
+	// Fields for SFTP.
 	User string
 	Host string // HOST or HOST:PORT
 
-	// S3.
+	// Fields for S3.
 	Bucket     string
-	Endpoint   string // http(s)://HOST[:PORT]; "": AWS
-	Region     string // "": ask the server
+	Endpoint   string // http(s)://HOST[:PORT]; empty for AWS
+	Region     string // if empty, the server is asked
 	Addressing Addressing
 }
 
-// errSecretInURL quotes nothing of the URL, and neither does any error that can precede it.
+// errSecretInURL rejects a URL that contains credentials. Neither it nor any error checked before it may quote the URL.
 var errSecretInURL = errors.New("a login does not belong in the URL, which is shown and logged: " +
 	"set AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY for S3, or use --ssh-key-file or --password-file for SFTP (in a path, write @ as %40)")
 
-// ParseURL reads the address of a remote. Its errors never repeat a password.
+// ParseURL parses the URL of a backup remote. Its errors never contain a password.
 func ParseURL(text string) (URL, error) {
 	u, err := parseURL(strings.TrimSpace(text))
-	if err == nil && len(u.String()) > maxURL {
-		err = fmt.Errorf("longer than %d bytes", maxURL)
+	if err == nil && len(u.String()) > maxURLLength {
+		err = fmt.Errorf("longer than %d bytes", maxURLLength)
 	}
 	if err != nil {
 		return URL{}, fmt.Errorf("the remote's URL: %w", err)
@@ -84,15 +84,15 @@ func parseURL(text string) (URL, error) {
 	if hasPassword(text) {
 		return URL{}, errSecretInURL
 	}
-	// restic's form, s3:https://HOST/BUCKET.
+	// Accept restic's form, s3:https://HOST/BUCKET.
 	if strings.HasPrefix(text, "s3:http") {
 		text = "s3+" + text[len("s3:"):]
 	}
 	parsed, err := url.Parse(text)
 	if err != nil || parsed.Opaque != "" || strings.Contains(text, "#") {
-		return URL{}, errors.New("malformed; " + urlForms)
+		return URL{}, errors.New("malformed; " + urlSyntaxHint)
 	}
-	if !printable(parsed.Path+parsed.Host+parsed.User.Username()) || slices.Contains(strings.Split(parsed.Path, "/"), "..") {
+	if !isPrintable(parsed.Path+parsed.Host+parsed.User.Username()) || slices.Contains(strings.Split(parsed.Path, "/"), "..") {
 		return URL{}, errors.New(`the URL must not contain ".." or control characters`)
 	}
 	switch Scheme(parsed.Scheme) {
@@ -106,17 +106,17 @@ func parseURL(text string) (URL, error) {
 		}
 		return URL{Scheme: Directory, Path: path.Clean(parsed.Path)}, nil
 	}
-	return URL{}, errors.New("unknown kind of remote; " + urlForms)
+	return URL{}, errors.New("unknown kind of remote; " + urlSyntaxHint)
 }
 
-// hasPassword looks at the text itself: a password with '/', '?' or '#' would be parsed as a port and a path.
+// hasPassword checks the raw text, because url.Parse would mistake a password containing '/', '?' or '#' for a port and a path.
 func hasPassword(text string) bool {
 	_, rest, _ := strings.Cut(text, "://")
 	at := strings.LastIndex(rest, "@")
 	return at >= 0 && rest[0] != '/' && strings.Contains(rest[:at], ":")
 }
 
-func printable(s string) bool {
+func isPrintable(s string) bool {
 	return utf8.ValidString(s) && !strings.ContainsFunc(s, unicode.IsControl)
 }
 
@@ -127,12 +127,12 @@ func validHost(u *url.URL) bool {
 }
 
 func parseSFTP(parsed *url.URL) (URL, error) {
-	parsed.Host = strings.TrimSuffix(parsed.Host, ":") // HOST:/PATH, as scp has it
+	parsed.Host = strings.TrimSuffix(parsed.Host, ":") // accept scp's form, HOST:/PATH
 	u := URL{Scheme: SFTP, User: parsed.User.Username(), Host: parsed.Host, Path: path.Clean(parsed.Path)}
 	if !validHost(parsed) || parsed.Path == "" || parsed.RawQuery != "" {
 		return URL{}, errors.New("write sftp://USER@HOST[:PORT]/PATH, or sftp://USER@HOST/~/PATH for a path in the user's home, without parameters")
 	}
-	if rest, ok := strings.CutPrefix(u.Path+"/", homeDir+"/"); ok {
+	if rest, ok := strings.CutPrefix(u.Path+"/", sftpHomePrefix+"/"); ok {
 		u.Path = path.Clean(rest)
 	}
 	return u, nil
@@ -146,7 +146,7 @@ func parseS3(parsed *url.URL) (URL, error) {
 	if err := u.setParameters(parsed.RawQuery); err != nil {
 		return URL{}, err
 	}
-	// Buckets may have dots, so a plain name is a bucket.
+	// Bucket names may contain dots, so the host part is a bucket unless it clearly names a server.
 	protocol, explicit := strings.CutPrefix(parsed.Scheme, "s3+")
 	if explicit || parsed.Port() != "" || s3utils.IsValidIP(parsed.Hostname()) || strings.HasSuffix(parsed.Host, ".amazonaws.com") {
 		if u.Endpoint != "" {
@@ -212,7 +212,7 @@ func (u *URL) setParameter(key, value string) (err error) {
 	return err
 }
 
-// ParseEndpoint reads the address of an S3 server for URL.Endpoint. Without a protocol it is https, and http on loopback.
+// ParseEndpoint parses the address of an S3 server for URL.Endpoint. The protocol defaults to https, or to http for a loopback address.
 func ParseEndpoint(text string) (string, error) {
 	if strings.Contains(text, "@") {
 		return "", errSecretInURL
@@ -234,7 +234,7 @@ func (u URL) String() string {
 		out.User = url.User(u.User)
 	}
 	if u.Scheme == SFTP && !path.IsAbs(u.Path) {
-		out.Path = path.Join(homeDir, u.Path)
+		out.Path = path.Join(sftpHomePrefix, u.Path)
 	}
 	if u.Scheme == S3 {
 		var query []string // none of the values needs escaping
@@ -245,6 +245,6 @@ func (u URL) String() string {
 		}
 		out.Host, out.RawQuery = u.Bucket, strings.Join(query, "&")
 	}
-	out.RawPath = strings.ReplaceAll(out.EscapedPath(), "@", "%40") // see hasPassword
+	out.RawPath = strings.ReplaceAll(out.EscapedPath(), "@", "%40") // so that hasPassword does not mistake the path for a login
 	return out.String()
 }

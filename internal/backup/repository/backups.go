@@ -11,23 +11,23 @@ import (
 	"github.com/isonomia-mesh/isonomia/snapshotstore"
 )
 
-// BackupRef is what the name of a backup's record tells.
+// BackupRef identifies a backup. All its fields are encoded in the name of the backup's record on the remote.
 type BackupRef struct {
 	ID       string    // 16 hexadecimal digits
-	Sequence uint32    // orders backups, whatever the clocks of their writers say
-	Time     time.Time // of the commit: UTC, in whole seconds
+	Sequence uint32    // orders backups independently of their writers' clocks
+	Time     time.Time // when the backup was committed: UTC, in whole seconds
 }
 
 func (b BackupRef) name() string {
 	return fmt.Sprintf("%s%010d-%s-%s", backupsDir, b.Sequence, b.Time.UTC().Format(timeLayout), b.ID)
 }
 
-func newestFirst(a, b BackupRef) int {
+func compareNewestFirst(a, b BackupRef) int {
 	return cmp.Or(cmp.Compare(b.Sequence, a.Sequence), b.Time.Compare(a.Time), cmp.Compare(b.ID, a.ID))
 }
 
-// without compares by name, because a caller's times may have another location.
-func without(refs, drop []BackupRef) []BackupRef {
+// withoutBackups returns refs without those in drop. It compares by name, because equal times may have different time zones.
+func withoutBackups(refs, drop []BackupRef) []BackupRef {
 	names := set[string]{}
 	for _, ref := range drop {
 		names[ref.name()] = true
@@ -35,18 +35,18 @@ func without(refs, drop []BackupRef) []BackupRef {
 	return slices.DeleteFunc(slices.Clone(refs), func(ref BackupRef) bool { return names[ref.name()] })
 }
 
-// Backup is the record that is written last. It depends on no other backup.
+// Backup is the record that lists a backup's contents. It is written after all data, and depends on no other backup.
 type Backup struct {
 	BackupRef
 	Writer string
 	Items  []Item
 }
 
-// Item is a part of a backup.
+// Item is one part of a backup: a set of file trees in one scope.
 type Item struct {
 	Scope Scope
 	Roots []snapshotstore.ID
-	Meta  []byte // the caller's
+	Meta  []byte // opaque data of the caller
 }
 
 type backupDocument struct {
@@ -91,25 +91,25 @@ func rootsOf(items []Item) (roots []scopedRoot) {
 	return roots
 }
 
-// Backups lists the backups, newest first. It does not read them, so it does not prove them authentic.
+// Backups lists the backups, newest first. It reads only their names, so it does not verify that they are authentic.
 func (r *Repository) Backups(ctx context.Context) ([]BackupRef, error) {
-	l, err := list(ctx, r.remote, backupsDir)
+	l, err := listRemote(ctx, r.remote, backupsDir)
 	if err != nil {
 		return nil, err
 	}
 	return l.backups, nil
 }
 
-// LastSequence returns that of the newest backup on a remote, or 0. It needs no key.
+// LastSequence returns the sequence number of the newest backup on a remote, or 0 if there is none. It needs no key.
 func LastSequence(ctx context.Context, rem remote.Store) (uint32, error) {
-	l, err := list(ctx, rem, backupsDir)
+	l, err := listRemote(ctx, rem, backupsDir)
 	if err != nil || len(l.backups) == 0 {
 		return 0, err
 	}
 	return l.backups[0].Sequence, nil
 }
 
-// Backup reads a record.
+// Backup downloads and decrypts the record of one backup.
 func (r *Repository) Backup(ctx context.Context, ref BackupRef) (Backup, error) {
 	if _, ok := parseBackupName(ref.name()); !ok {
 		return Backup{}, fmt.Errorf("%.40q is not the ID of a backup", ref.ID)

@@ -119,7 +119,7 @@ func TestKilledUploadResumes_Long(t *testing.T) {
 	check(t, backup.command(t).Run())
 	check(t, restore.command(t).Run())
 	sameFiles(t, backup.Dir, restore.Dir)
-	if stored := must(list(t.Context(), rem, packsDir)).bytes; stored > size+minPack*3/2 { // one pack may have arrived late
+	if stored := must(listRemote(t.Context(), rem, packsDir)).bytes; stored > size+minPackBytes*3/2 { // one pack may have arrived late
 		t.Errorf("%d bytes of packs", stored)
 	}
 }
@@ -166,8 +166,8 @@ func besideRestic(b *testing.B, server remotetest.Server, dir string) {
 	}
 	check(b, restic(server, "init").Run())
 	compare("backup", backup.command(b), restic(server, "backup", "."))
-	b.ReportMetric(float64(must(list(b.Context(), rem, "")).bytes)/1e6, "stored-MB")
-	b.ReportMetric(float64(must(list(b.Context(), theirs.Open(b, remote.Options{}), "")).bytes)/1e6, "stored-restic-MB")
+	b.ReportMetric(float64(must(listRemote(b.Context(), rem, "")).bytes)/1e6, "stored-MB")
+	b.ReportMetric(float64(must(listRemote(b.Context(), theirs.Open(b, remote.Options{}), "")).bytes)/1e6, "stored-restic-MB")
 
 	again, counter, theirCounter := backup, remotetest.NewProxy(b, server), remotetest.NewProxy(b, server)
 	again.Server = counter.Server

@@ -6,21 +6,20 @@ import (
 	"slices"
 )
 
-// catalog has the packs of one scope.
-type catalog struct {
+type packCatalog struct {
 	packs   []*pack // oldest first
-	byTable map[*table]*pack
+	byTable map[*storedTable]*pack
 }
 
-func oldestFirst(a, b *pack) int {
+func compareOldestFirst(a, b *pack) int {
 	return cmp.Or(a.created.Compare(b.created), a.digest.compare(b.digest))
 }
 
-func catalogsOf(packs map[digest]*pack) map[Scope]*catalog {
-	out := map[Scope]*catalog{}
-	for _, p := range slices.SortedFunc(maps.Values(packs), oldestFirst) {
+func catalogsOf(packs map[digest]*pack) map[Scope]*packCatalog {
+	out := map[Scope]*packCatalog{}
+	for _, p := range slices.SortedFunc(maps.Values(packs), compareOldestFirst) {
 		if out[p.scope] == nil {
-			out[p.scope] = &catalog{byTable: map[*table]*pack{}}
+			out[p.scope] = &packCatalog{byTable: map[*storedTable]*pack{}}
 		}
 		c := out[p.scope]
 		c.packs = append(c.packs, p)
@@ -29,33 +28,32 @@ func catalogsOf(packs map[digest]*pack) map[Scope]*catalog {
 	return out
 }
 
-// location is one copy of an object.
-type location struct {
+type objectLocation struct {
 	pack  *pack
 	entry int
 }
 
-func (l location) key() key  { return key{l.pack.kind, l.pack.entry(l.entry).id} }
-func (l location) from() int { return l.pack.offset(l.entry) }
-func (l location) to() int   { return l.pack.offset(l.entry + 1) }
+func (l objectLocation) key() objectKey   { return objectKey{l.pack.kind, l.pack.entry(l.entry).id} }
+func (l objectLocation) startOffset() int { return l.pack.offset(l.entry) }
+func (l objectLocation) endOffset() int   { return l.pack.offset(l.entry + 1) }
 
-// copies returns where an object is: the best condition first, then the oldest.
-func (v *view) copies(scope Scope, k key) (found []location) {
+// findCopies returns all locations of an object, sorted by the condition of their packs (best first), then by age (oldest first).
+func (v *remoteView) findCopies(scope Scope, k objectKey) (found []objectLocation) {
 	c := v.catalogs[scope]
 	if c == nil {
 		return nil
 	}
-	found = slices.DeleteFunc(v.tables.find(k.id, c.byTable), func(at location) bool { return at.pack.kind != k.kind })
-	slices.SortFunc(found, func(a, b location) int {
-		return cmp.Or(cmp.Compare(v.condition(a.pack), v.condition(b.pack)), oldestFirst(a.pack, b.pack), cmp.Compare(a.entry, b.entry))
+	found = slices.DeleteFunc(v.tables.find(k.id, c.byTable), func(at objectLocation) bool { return at.pack.kind != k.kind })
+	slices.SortFunc(found, func(a, b objectLocation) int {
+		return cmp.Or(cmp.Compare(v.condition(a.pack), v.condition(b.pack)), compareOldestFirst(a.pack, b.pack), cmp.Compare(a.entry, b.entry))
 	})
 	return found
 }
 
-// best returns the first of an object's copies, or nil, and its condition.
-func (v *view) best(scope Scope, k key) (*pack, condition) {
-	if found := v.copies(scope, k); len(found) > 0 {
+// bestCopy returns the pack with the preferred copy of an object, and that pack's condition. The pack is nil if there is no copy.
+func (v *remoteView) bestCopy(scope Scope, k objectKey) (*pack, packCondition) {
+	if found := v.findCopies(scope, k); len(found) > 0 {
 		return found[0].pack, v.condition(found[0].pack)
 	}
-	return nil, missing
+	return nil, packMissing
 }

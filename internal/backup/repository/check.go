@@ -11,35 +11,35 @@ import (
 	"github.com/isonomia-mesh/isonomia/internal/backup/remote"
 )
 
-// maxSmallSampled bounds the requests of a sample: frequent backups leave thousands of small packs.
-const maxSmallSampled = 100
+// maxSmallPacksSampled limits the requests that one check makes, because frequent backups leave thousands of small packs.
+const maxSmallPacksSampled = 100
 
 // CheckOptions configure Check.
 type CheckOptions struct {
-	// ReadBytes is about how many bytes of randomly chosen packs are downloaded and verified; negative for all.
+	// ReadBytes is roughly how many bytes of randomly chosen packs are downloaded and verified. A negative value means all packs.
 	ReadBytes int64
-	// Skip are backups that are not looked at.
+	// Skip lists backups that are not checked.
 	Skip []BackupRef
 }
 
 // CheckResult is what Check has found.
 type CheckResult struct {
 	Backups, Packs int
-	Read           int64       // bytes of the packs that were verified whole
+	Read           int64       // bytes of the packs that were downloaded and verified
 	Problems       []error     // each names an object on the remote, or a scope
 	Broken         []BackupRef // backups that cannot be restored in full, newest first
-	BrokenDeposits []string    // their names
+	BrokenDeposits []string    // names of the deposits that cannot be restored in full
 }
 
-// Check reads all records, indexes and nodes, and finds out whether every chunk is in a pack. It marks the packs that it
-// finds damaged, so that the next backup replaces what it needs of them. An error means that it could not finish.
+// Check reads all backup records, indexes and tree nodes, and verifies that every chunk is in a pack. It marks damaged packs, so that the next backup
+// uploads their data again. Damage is part of the result; an error means that the check could not finish.
 func (r *Repository) Check(ctx context.Context, opts CheckOptions) (CheckResult, error) {
-	refs, err := r.Backups(ctx) // before the view, which then has their packs
+	refs, err := r.Backups(ctx) // listed before the view is refreshed, so that the view includes their packs
 	if err != nil {
 		return CheckResult{}, err
 	}
-	refs = without(refs, opts.Skip)
-	deposits, err := r.deposits(ctx)
+	refs = withoutBackups(refs, opts.Skip)
+	deposits, err := r.currentDeposits(ctx)
 	if err != nil {
 		return CheckResult{}, err
 	}
@@ -49,10 +49,10 @@ func (r *Repository) Check(ctx context.Context, opts CheckOptions) (CheckResult,
 		return CheckResult{}, err
 	}
 	result := CheckResult{Backups: len(refs), Packs: len(v.listed.packs)}
-	problems := maps.Clone(v.unreadable) // one for each name
+	problems := maps.Clone(v.unreadable) // by object name, so each object is reported once
 	maps.DeleteFunc(problems, func(_ string, err error) bool { return !isUnreadable(err) || errors.Is(err, remote.ErrNotFound) })
-	for _, p := range v.sample(opts.ReadBytes) {
-		if err := r.verifyPack(ctx, p); isLost(err) {
+	for _, p := range v.samplePacks(opts.ReadBytes) {
+		if err := r.verifyPack(ctx, p); isDamagedOrMissing(err) {
 			problems[p.name()] = err
 		} else if err != nil {
 			return CheckResult{}, err
@@ -74,15 +74,15 @@ func (r *Repository) Check(ctx context.Context, opts CheckOptions) (CheckResult,
 	return result, nil
 }
 
-// sample chooses among the packs that new backups may use.
-func (v *view) sample(budget int64) (chosen []*pack) {
+// samplePacks picks about budget bytes of random packs, among those that new backups may use.
+func (v *remoteView) samplePacks(budget int64) (chosen []*pack) {
 	packs := slices.Collect(maps.Values(v.packs))
 	var size, small int64
 	for _, i := range mathrand.Perm(len(packs)) {
 		p := packs[i]
-		isSmall := p.size < smallPack
-		spent := budget >= 0 && (size >= budget || isSmall && small == maxSmallSampled)
-		if spent || v.condition(p) != usable {
+		isSmall := p.size < smallPackBytes
+		spent := budget >= 0 && (size >= budget || isSmall && small == maxSmallPacksSampled)
+		if spent || v.condition(p) != packUsable {
 			continue
 		}
 		if chosen, size = append(chosen, p), size+int64(p.size); isSmall {
@@ -93,29 +93,29 @@ func (v *view) sample(budget int64) (chosen []*pack) {
 }
 
 func (r *Repository) verifyPack(ctx context.Context, p *pack) error {
-	data, err := getWhole(ctx, r.remote, p.name())
+	data, err := getVerified(ctx, r.remote, p.name())
 	if err == nil {
 		_, err = r.keys.open(packEnvelope, data)
 	}
-	if isLost(err) {
+	if isDamagedOrMissing(err) {
 		r.suspects.Store(p.digest, true)
 	}
-	return naming(p.name(), err)
+	return withObjectName(p.name(), err)
 }
 
 // checkBackups returns the broken backups, and adds the causes to problems.
-func (r *Repository) checkBackups(ctx context.Context, v *view, refs []BackupRef, deposits []Deposit, problems map[string]error) (set[BackupRef], error) {
-	if err := v.incomplete(); err != nil {
+func (r *Repository) checkBackups(ctx context.Context, v *remoteView, refs []BackupRef, deposits []Deposit, problems map[string]error) (set[BackupRef], error) {
+	if err := v.checkComplete(); err != nil {
 		return nil, err
 	}
-	all, unreadable, err := r.readUsers(ctx, refs)
+	all, unreadable, err := r.readBackupRoots(ctx, refs)
 	if err != nil {
 		return nil, err
 	}
 	all.addDeposits(deposits, r.opts.Now())
 	broken := set[BackupRef]{}
 	for ref, err := range unreadable {
-		if !errors.Is(err, remote.ErrNotFound) { // else it was dropped meanwhile
+		if !errors.Is(err, remote.ErrNotFound) { // a missing record means that the backup was pruned meanwhile
 			broken[ref], problems[ref.name()] = true, err
 		}
 	}
@@ -126,7 +126,7 @@ func (r *Repository) checkBackups(ctx context.Context, v *view, refs []BackupRef
 		}
 		maps.Copy(broken, u.broken)
 		for k, err := range u.lost {
-			if p, _ := v.best(scope, k); p != nil {
+			if p, _ := v.bestCopy(scope, k); p != nil {
 				problems[p.name()] = err
 			} else {
 				problems[string(scope)] = fmt.Errorf("part of the backup of %q is missing from the remote (a pack file is missing): %w", scope, err)

@@ -12,29 +12,29 @@ import (
 )
 
 const (
-	// depositMark begins the ID of the BackupRef that stands for a deposit among the users of a tree.
-	depositMark       = "deposit:"
-	parallelReadBacks = 2    // each has a pack in memory twice
-	listingPage       = 1000 // objects that S3 lists with one request
+	// depositIDPrefix starts the ID of a placeholder BackupRef, which lets a deposit keep its trees alive like a backup does.
+	depositIDPrefix       = "deposit:"
+	parallelReadBacks     = 2    // low, because each read-back holds a pack in memory twice
+	objectsPerListRequest = 1000 // objects that S3 lists with one request
 )
 
-// Deposit is a group of trees that the remote holds outside of any backup.
+// Deposit is a group of file trees, such as a snapshot, that the remote keeps independently of any backup.
 type Deposit struct {
 	Name  string
 	Scope Scope
 	Roots []snapshotstore.ID
-	Meta  []byte // the caller's, for the inventory
+	Meta  []byte // opaque data of the caller, stored in the inventory
 }
 
-// Deposit ends an Upload without a record. Its trees last for the grace time, and then as long as Options.Deposits returns them.
-// It reads back the packs that it has written. Unless trust is 0, also all others of its trees that were not read back within that
-// time; of the rest it makes sure that they are still there, by a listing or one by one, whichever takes fewer requests.
+// Deposit finishes an Upload without writing a backup record. Its trees are kept for the grace period, and then for as long as Options.Deposits
+// returns them. It reads back the packs that it wrote. Unless trust is 0, it also reads back the trees' other packs if they were not verified within
+// that time, and checks that the rest still exist, by a listing or one by one, whichever takes fewer requests.
 func (u *Upload) Deposit(ctx context.Context, trust time.Duration) error {
-	relist := trust > 0 && len(u.usedPacks())*listingPage > u.view.listed.objects
+	relist := trust > 0 && len(u.usedPacks())*objectsPerListRequest > u.view.listed.objects
 	if relist {
 		u.r.opts.Forget()
 	}
-	if err := u.settle(ctx, slices.Collect(maps.Keys(u.trees))); err != nil {
+	if err := u.ensureTreesStored(ctx, slices.Collect(maps.Keys(u.trees))); err != nil {
 		return err
 	}
 	packs, err := u.packer.flush(ctx)
@@ -73,35 +73,35 @@ func (u *Upload) usedPacks() []*pack {
 	return slices.Collect(maps.Keys(used))
 }
 
-// probePack finds what a listing would: that a pack is missing, or has another size.
+// probePack checks with one tiny read that a pack exists and has the expected size.
 func (r *Repository) probePack(ctx context.Context, p *pack) error {
 	end, err := r.remote.Get(ctx, p.name(), int64(p.size-1), 2)
 	if err == nil && len(end) != 1 {
 		err = fmt.Errorf("%w: this file on the remote no longer has the size that it had when it was uploaded", ErrDamaged)
 	}
-	if isLost(err) {
+	if isDamagedOrMissing(err) {
 		r.suspects.Store(p.digest, true)
 	}
-	return naming(p.name(), err)
+	return withObjectName(p.name(), err)
 }
 
-func (r *Repository) deposits(ctx context.Context) ([]Deposit, error) {
+func (r *Repository) currentDeposits(ctx context.Context) ([]Deposit, error) {
 	if r.opts.Deposits == nil {
 		return nil, nil
 	}
 	return r.opts.Deposits(ctx)
 }
 
-func (all users) addDeposits(deposits []Deposit, now time.Time) {
+func (all backupsByRoot) addDeposits(deposits []Deposit, now time.Time) {
 	for _, d := range deposits {
-		all.add(&BackupRef{ID: depositMark + d.Name, Time: now}, []Item{{Scope: d.Scope, Roots: d.Roots}})
+		all.add(&BackupRef{ID: depositIDPrefix + d.Name, Time: now}, []Item{{Scope: d.Scope, Roots: d.Roots}})
 	}
 }
 
 // splitBroken returns the broken backups, newest first, and the names of the broken deposits.
 func splitBroken(broken set[BackupRef]) (backups []BackupRef, deposits []string) {
-	for _, ref := range slices.SortedFunc(maps.Keys(broken), newestFirst) {
-		if name, ok := strings.CutPrefix(ref.ID, depositMark); ok {
+	for _, ref := range slices.SortedFunc(maps.Keys(broken), compareNewestFirst) {
+		if name, ok := strings.CutPrefix(ref.ID, depositIDPrefix); ok {
 			deposits = append(deposits, name)
 		} else {
 			backups = append(backups, ref)
@@ -110,17 +110,17 @@ func splitBroken(broken set[BackupRef]) (backups []BackupRef, deposits []string)
 	return backups, deposits
 }
 
-// Presence says how much a remote has of some trees.
+// Presence says how much of a group of file trees exists on a remote.
 type Presence int
 
 // Values of Presence.
 const (
-	Absent Presence = iota // it does not even know of the first root
+	Absent Presence = iota // not even the root of the first tree exists
 	Partial
 	Whole
 )
 
-// Find returns the presence of each group of trees, by its name. It reads their nodes, and takes listed packs of chunks for sound.
+// Find returns how much of each named group of trees the remote has. It reads the tree nodes, but assumes that listed chunk packs are intact.
 func (r *Repository) Find(ctx context.Context, groups []Deposit) (map[string]Presence, error) {
 	found := map[string]Presence{}
 	if len(groups) == 0 {
@@ -138,7 +138,7 @@ func (r *Repository) Find(ctx context.Context, groups []Deposit) (map[string]Pre
 	for _, g := range groups {
 		if !slices.Contains(names, g.Name) {
 			found[g.Name] = Whole
-		} else if len(v.copies(g.Scope, key{nodeKind, g.Roots[0]})) > 0 {
+		} else if len(v.findCopies(g.Scope, objectKey{nodeKind, g.Roots[0]})) > 0 {
 			found[g.Name] = Partial
 		}
 	}

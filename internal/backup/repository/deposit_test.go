@@ -55,7 +55,7 @@ func (r *remembering) List(ctx context.Context, prefix string) ([]remote.Object,
 
 func TestOnlyCopyTrustsNoOldListing(t *testing.T) {
 	t.Parallel()
-	for ballast, wantListing := range map[int]bool{0: true, 3 * listingPage: false} {
+	for ballast, wantListing := range map[int]bool{0: true, 3 * objectsPerListRequest: false} {
 		s, store := newSite(t), newStore(t)
 		for i := range ballast {
 			s.objects[fmt.Sprint("ballast", i)] = bucketObject{}

@@ -11,12 +11,12 @@ import (
 )
 
 const (
-	maxDocument = 32 << 20 // before compression
-	minPadded   = 4 << 10
-	lengthSize  = 4
+	maxDocument     = 32 << 20 // bytes, before compression
+	minPaddedBytes  = 4 << 10
+	lengthFieldSize = 4
 )
 
-// The options of these are constant, so they cannot fail.
+// These constructors get constant options, so they cannot fail.
 var (
 	compressor = sync.OnceValue(func() *zstd.Encoder {
 		return must(zstd.NewWriter(nil, zstd.WithEncoderLevel(zstd.SpeedFastest), zstd.WithEncoderConcurrency(1), zstd.WithWindowSize(256<<10)))
@@ -36,15 +36,15 @@ func must[T any](v T, err error) T {
 	return v
 }
 
-// padded rounds a length up by the rule Padmé, which leaves only a few of its bits visible.
-func padded(n int) int {
-	n = max(n, minPadded)
+// paddedLength rounds a length up by the Padmé scheme, so that an object's size reveals little about its content.
+func paddedLength(n int) int {
+	n = max(n, minPaddedBytes)
 	exponent := bits.Len(uint(n)) - 1
 	mask := 1<<(exponent-bits.Len(uint(exponent))) - 1
 	return (n + mask) &^ mask
 }
 
-// appendDocument appends padding, the compressed document and its length.
+// appendDocument appends padding, the document as compressed CBOR, and the compressed length to body.
 func appendDocument(body []byte, document any) ([]byte, error) {
 	encoded, err := cbor.Marshal(document)
 	if err != nil {
@@ -56,24 +56,24 @@ func appendDocument(body []byte, document any) ([]byte, error) {
 	tail := compressor().EncodeAll(encoded, nil)
 	tail = binary.BigEndian.AppendUint32(tail, uint32(len(tail)))
 	size := len(body) + len(tail)
-	return append(append(body, make([]byte, padded(size)-size)...), tail...), nil
+	return append(append(body, make([]byte, paddedLength(size)-size)...), tail...), nil
 }
 
-// documentSize returns how many bytes at the end of an object's plain text parseDocument needs.
+// documentSize returns how many bytes at the end of an object's plaintext parseDocument needs.
 func documentSize(end []byte) int {
-	if len(end) < lengthSize {
-		return lengthSize
+	if len(end) < lengthFieldSize {
+		return lengthFieldSize
 	}
-	return lengthSize + int(min(binary.BigEndian.Uint32(end[len(end)-lengthSize:]), maxObject))
+	return lengthFieldSize + int(min(binary.BigEndian.Uint32(end[len(end)-lengthFieldSize:]), maxObject))
 }
 
-// parseDocument ignores unknown fields.
+// parseDocument decodes the document at the end of an object's plaintext. It ignores unknown fields.
 func parseDocument(plain []byte, into any) error {
 	size := documentSize(plain)
 	if size > len(plain) {
 		return fmt.Errorf("%w: this file on the remote is too short for the metadata that it should contain", ErrDamaged)
 	}
-	encoded, err := decompressor().DecodeAll(plain[len(plain)-size:len(plain)-lengthSize], nil)
+	encoded, err := decompressor().DecodeAll(plain[len(plain)-size:len(plain)-lengthFieldSize], nil)
 	if err == nil {
 		err = decoder().Unmarshal(encoded, into)
 	}

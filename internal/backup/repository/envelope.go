@@ -20,86 +20,88 @@ const (
 	saltOffset    = 22
 	headerSize    = 54
 
-	segmentSize   = 16 << 10
-	tagSize       = 16
-	sealedSegment = segmentSize + tagSize
+	segmentSize          = 16 << 10
+	tagSize              = 16
+	encryptedSegmentSize = segmentSize + tagSize
 
-	maxObject = 64 << 20 // bytes of any object on a remote
+	maxObject = 64 << 20 // size limit for any object on a remote
 )
 
-// envelopeKind keeps one kind of object from passing for another.
+// envelopeKind is the object type in an encrypted object's header. It prevents one type of object from being passed off as another.
 type envelopeKind byte
 
 const (
-	packEnvelope      envelopeKind = 'P'
-	indexEnvelope     envelopeKind = 'I'
-	backupEnvelope    envelopeKind = 'B'
-	receiptEnvelope   envelopeKind = 'L'
-	inventoryEnvelope envelopeKind = 'D'
+	packEnvelope        envelopeKind = 'P'
+	indexEnvelope       envelopeKind = 'I'
+	backupEnvelope      envelopeKind = 'B'
+	lockReceiptEnvelope envelopeKind = 'L'
+	inventoryEnvelope   envelopeKind = 'D'
 )
 
-// keySet is a KeyRing, ready for use.
+// keySet holds the encryption keys of a KeyRing, indexed by key id.
 type keySet struct {
 	byID    map[digest][]byte
 	current digest
 }
 
-func derive(key, salt []byte, purpose string) []byte {
+func deriveKey(key, salt []byte, purpose string) []byte {
 	out, err := hkdf.Key(sha256.New, key, salt, "isonomia remote 1 "+purpose, keySize)
-	if err != nil { // only for other lengths
+	if err != nil { // hkdf.Key fails only for other key lengths
 		panic(err)
 	}
 	return out
 }
 
-// envelope encrypts one object with a key of its own, in segments, so that ranges can be read.
-type envelope struct {
+// objectCipher encrypts one object with its own derived key. It works in segments, so that byte ranges can be decrypted separately.
+type objectCipher struct {
 	aead cipher.AEAD
-	size int // of the object
+	size int // size of the encrypted object
 }
 
-func (k *keySet) envelope(kind envelopeKind, header []byte, size int) (envelope, error) {
+func (k *keySet) envelope(kind envelopeKind, header []byte, size int) (objectCipher, error) {
 	if len(header) < headerSize || !bytes.HasPrefix(header, []byte(envelopeMagic)) {
-		return envelope{}, fmt.Errorf("%w: bad header", ErrDamaged)
+		return objectCipher{}, fmt.Errorf("%w: bad header", ErrDamaged)
 	}
 	key := k.byID[digest(header[keyOffset:])]
 	switch {
 	case header[versionOffset] > formatVersion:
-		return envelope{}, ErrFormat
-	case envelopeKind(header[kindOffset]) != kind || !validSize(size):
-		return envelope{}, fmt.Errorf("%w: the header or the size of this file is wrong for a backup file with this name", ErrDamaged)
+		return objectCipher{}, ErrFormat
+	case envelopeKind(header[kindOffset]) != kind || !isValidEncryptedSize(size):
+		return objectCipher{}, fmt.Errorf("%w: the header or the size of this file is wrong for a backup file with this name", ErrDamaged)
 	case key == nil:
-		return envelope{}, ErrUnknownKey
+		return objectCipher{}, ErrUnknownKey
 	}
-	block, err := aes.NewCipher(derive(key, header[:headerSize], "object"))
+	block, err := aes.NewCipher(deriveKey(key, header[:headerSize], "object"))
 	if err != nil {
-		return envelope{}, err
+		return objectCipher{}, err
 	}
 	aead, err := cipher.NewGCM(block)
-	return envelope{aead, size}, err
+	return objectCipher{aead, size}, err
 }
 
-func validSize(size int) bool {
+func isValidEncryptedSize(size int) bool {
 	return size > headerSize+tagSize && size <= maxObject && sealedSize(plainSize(size)) == size
 }
 
-func segmentsOf(plain int) int { return (plain + segmentSize - 1) / segmentSize }
-func sealedSize(plain int) int { return headerSize + plain + segmentsOf(plain)*tagSize }
+func segmentCount(plain int) int { return (plain + segmentSize - 1) / segmentSize }
+func sealedSize(plain int) int   { return headerSize + plain + segmentCount(plain)*tagSize }
 
 func plainSize(sealed int) int {
 	sealed -= headerSize
-	return sealed - (sealed+sealedSegment-1)/sealedSegment*tagSize
+	return sealed - (sealed+encryptedSegmentSize-1)/encryptedSegmentSize*tagSize
 }
 
-// offset returns where a segment begins in the object, or the object's end.
-func (e envelope) offset(segment int) int { return min(headerSize+segment*sealedSegment, e.size) }
+// offset returns where a segment begins in the encrypted object, or the object's size for a segment past its end.
+func (e objectCipher) offset(segment int) int {
+	return min(headerSize+segment*encryptedSegmentSize, e.size)
+}
 
 // nonce includes the object's size, so that a truncated object does not decrypt.
-func (e envelope) nonce(segment int) []byte {
+func (e objectCipher) nonce(segment int) []byte {
 	return binary.BigEndian.AppendUint32(binary.BigEndian.AppendUint64(make([]byte, 0, 12), uint64(e.size)), uint32(segment))
 }
 
-// seal returns the object that holds body and a document. It reuses the memory of body.
+// seal encrypts body, followed by a metadata document, into one object. It reuses the memory of body.
 func (k *keySet) seal(kind envelopeKind, body []byte, document any) ([]byte, error) {
 	plain, err := appendDocument(body, document)
 	if err != nil {
@@ -111,7 +113,7 @@ func (k *keySet) seal(kind envelopeKind, body []byte, document any) ([]byte, err
 		return nil, err
 	}
 	object := slices.Grow(plain, e.size-len(plain))[:e.size]
-	for i := segmentsOf(len(plain)) - 1; i >= 0; i-- { // from the end, because each segment moves up
+	for i := segmentCount(len(plain)) - 1; i >= 0; i-- { // work backwards, because the header and tags move each segment to a higher offset
 		segment := object[e.offset(i) : e.offset(i+1)-tagSize]
 		copy(segment, object[i*segmentSize:])
 		e.aead.Seal(segment[:0], e.nonce(i), segment, nil)
@@ -127,19 +129,18 @@ func (k *keySet) open(kind envelopeKind, object []byte) ([]byte, error) {
 		return nil, err
 	}
 	size := plainSize(e.size)
-	return e.decrypt(object[headerSize:], 0, segmentsOf(size)).slice(0, size)
+	return e.decrypt(object[headerSize:], 0, segmentCount(size)).slice(0, size)
 }
 
-// plainRange is a decrypted part of an object.
-type plainRange struct {
-	first int // segment
+type decryptedRange struct {
+	first int // index of the first segment in data
 	data  []byte
-	bad   []int // segments that did not decrypt
+	bad   []int // indexes of the segments that failed to decrypt
 }
 
-// decrypt works in place on the segments from first to before end. sealed may end early.
-func (e envelope) decrypt(sealed []byte, first, end int) plainRange {
-	out := plainRange{first: first, data: sealed}
+// decrypt decrypts the segments from first up to, but not including, end in place. Segments missing from sealed count as bad.
+func (e objectCipher) decrypt(sealed []byte, first, end int) decryptedRange {
+	out := decryptedRange{first: first, data: sealed}
 	for i := first; i < end; i++ {
 		from, to := e.offset(i)-e.offset(first), e.offset(i+1)-e.offset(first)
 		if to <= len(sealed) {
@@ -153,11 +154,11 @@ func (e envelope) decrypt(sealed []byte, first, end int) plainRange {
 	return out
 }
 
-// slice returns the plain bytes between two offsets of the object, which must lie in the range.
-func (p plainRange) slice(from, to int) ([]byte, error) {
+// slice returns the plaintext between two offsets of the object. Both must lie within the decrypted range.
+func (p decryptedRange) slice(from, to int) ([]byte, error) {
 	for _, i := range p.bad {
-		if from/segmentSize <= i && i < segmentsOf(to) {
-			return nil, fmt.Errorf("%w: the segment at byte %d cannot be decrypted", ErrDamaged, headerSize+i*sealedSegment)
+		if from/segmentSize <= i && i < segmentCount(to) {
+			return nil, fmt.Errorf("%w: the segment at byte %d cannot be decrypted", ErrDamaged, headerSize+i*encryptedSegmentSize)
 		}
 	}
 	return p.data[from-p.first*segmentSize : to-p.first*segmentSize], nil

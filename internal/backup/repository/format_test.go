@@ -97,7 +97,7 @@ func readRecorded(t *testing.T, r *Repository) {
 // FuzzEnvelope: what was sealed opens, but not after any change or cut.
 func FuzzEnvelope(f *testing.F) {
 	keys := must(NewKeyRing().keySet())
-	for _, at := range []uint16{0, versionOffset, kindOffset, keyOffset, saltOffset, headerSize, headerSize + sealedSegment} {
+	for _, at := range []uint16{0, versionOffset, kindOffset, keyOffset, saltOffset, headerSize, headerSize + encryptedSegmentSize} {
 		f.Add(uint16(2*segmentSize-100), at, byte(1))
 	}
 	f.Fuzz(func(t *testing.T, size, at uint16, change byte) {
@@ -121,7 +121,7 @@ func FuzzDocuments(f *testing.F) {
 	ring := NewKeyRing()
 	sealed := must(must(ring.keySet()).seal(packEnvelope, make([]byte, 20_000), nil))
 	p := &pack{header: sealed[:headerSize], size: len(sealed), kind: nodeKind}
-	f.Add(must(cbor.Marshal(indexDocument{[]packTable{p.tableOf([]entry{{end: 10}, {end: 20_000}})}, []string{BackupRef{ID: "0123456789abcdef"}.name()}, []digest{{}}})))
+	f.Add(must(cbor.Marshal(indexDocument{[]packTable{p.tableOf([]packEntry{{end: 10}, {end: 20_000}})}, []string{BackupRef{ID: "0123456789abcdef"}.name()}, []digest{{}}})))
 	f.Add(must(cbor.Marshal(Backup{Items: []Item{{"a", []tree.ID{{}}, []byte("b")}}}.document())))
 	f.Add(must(cbor.Marshal(keyFile{must(cbor.Marshal(keyContent{ring.Repository, ring.Keys, nil, 1})), make([]byte, ed25519.SignatureSize)})))
 	r := must(Open(f.Context(), &bucket{objects: map[string]bucketObject{p.name(): {data: sealed}}}, ring, Options{}))
@@ -137,13 +137,13 @@ func FuzzDocuments(f *testing.F) {
 			}
 			var doc indexDocument
 			parseDocument(plain, &doc)
-			x, err := doc.index(indexRef{}, nil, newTables())
+			x, err := doc.toIndex(indexRef{}, nil, newPackTableStore())
 			if err != nil {
 				continue
 			}
 			for _, p := range x.packs {
 				for i := range p.entries.length {
-					check(t, r.readCopies(t.Context(), []location{{p, i}}, func(object, error) error { return nil }))
+					check(t, r.readCopies(t.Context(), []objectLocation{{p, i}}, func(object, error) error { return nil }))
 				}
 			}
 		}
@@ -151,7 +151,7 @@ func FuzzDocuments(f *testing.F) {
 }
 
 func FuzzNode(f *testing.F) {
-	f.Add(appendNode(nil, []reference{{key{chunkKind, tree.ID{1}}, 5}}, []byte("stored")))
+	f.Add(appendNode(nil, []childReference{{objectKey{chunkKind, tree.ID{1}}, 5}}, []byte("stored")))
 	f.Fuzz(func(t *testing.T, data []byte) {
 		if refs, stored, err := parseNode(data); err == nil && !bytes.Equal(appendNode(nil, refs, stored), data) {
 			t.Fatal("it encodes differently")

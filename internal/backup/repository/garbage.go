@@ -5,28 +5,28 @@ import (
 	"sync"
 )
 
-// packingGCPercent applies while packs are written. Most of the heap is then their buffers, which cost the collector
-// nothing to scan, and for which Go's default would allow as much garbage again.
+// packingGCPercent is the GOGC value while packs are written. The heap then consists mostly of pack buffers, which are free to scan, and Go's default
+// would let it grow to twice their size.
 const packingGCPercent = 20
 
-var packing struct {
+var gcOverride struct {
 	sync.Mutex
 	packers      int
 	usualPercent int
 }
 
-// boundGarbage lowers the collector's target of the whole process, until each caller has called release.
-func boundGarbage() (release func()) {
-	packing.Lock()
-	defer packing.Unlock()
-	if packing.packers++; packing.packers == 1 {
-		packing.usualPercent = debug.SetGCPercent(packingGCPercent)
+// lowerGCPercent makes the garbage collector run more often, for the whole process, until every caller has called release.
+func lowerGCPercent() (release func()) {
+	gcOverride.Lock()
+	defer gcOverride.Unlock()
+	if gcOverride.packers++; gcOverride.packers == 1 {
+		gcOverride.usualPercent = debug.SetGCPercent(packingGCPercent)
 	}
 	return sync.OnceFunc(func() {
-		packing.Lock()
-		defer packing.Unlock()
-		if packing.packers--; packing.packers == 0 {
-			debug.SetGCPercent(packing.usualPercent)
+		gcOverride.Lock()
+		defer gcOverride.Unlock()
+		if gcOverride.packers--; gcOverride.packers == 0 {
+			debug.SetGCPercent(gcOverride.usualPercent)
 		}
 	})
 }

@@ -122,7 +122,9 @@ func (b *bucket) names(prefix string) (names []string) {
 	return names
 }
 
-func (b *bucket) size(prefix string) int64 { return must(list(context.Background(), b, prefix)).bytes }
+func (b *bucket) size(prefix string) int64 {
+	return must(listRemote(context.Background(), b, prefix)).bytes
+}
 
 func (b *bucket) flip(name string, offset int) {
 	o := b.objects[name]
@@ -286,7 +288,7 @@ func (s *site) pruneDaily(days int, drop ...BackupRef) (result PruneResult) {
 func (s *site) packsOf(kind objectKind) (names []string) {
 	v := must(s.reader().refresh(s.t.Context()))
 	for _, p := range v.catalogs[testScope].packs {
-		if p.kind == kind && v.condition(p) == usable {
+		if p.kind == kind && v.condition(p) == packUsable {
 			names = append(names, p.name())
 		}
 	}

@@ -8,22 +8,22 @@ import (
 )
 
 const (
-	// indexTarget is the weight at which an index is full. A weight is about the bytes of a document.
-	indexTarget = 2 << 20
-	// mergeBudget is the weight of old indexes that even a backup without new data may write again.
-	mergeBudget = 40 << 10
-	// mergeCount is how many small indexes or packs are worth merging.
-	mergeCount = 8
+	// maxIndexWeight is the weight at which an index is full. A weight approximates the encoded size in bytes.
+	maxIndexWeight = 2 << 20
+	// indexMergeBudget is the total weight of old indexes that a backup may rewrite in order to merge them, even if it has no new data.
+	indexMergeBudget = 40 << 10
+	// minMergeCount is the smallest number of small indexes or packs that is worth merging.
+	minMergeCount = 8
 
-	tableWeight = 100
-	nameWeight  = 18
+	indexWeightPerPack = 100
+	indexWeightPerName = 18
 )
 
-// index saves reading the tables of many packs. Nothing is lost with it.
+// index holds copies of many packs' tables of contents, so that these need not be read one by one. Losing an index loses no data.
 type index struct {
 	indexRef
 	packs    []*pack
-	backups  []BackupRef // so that Prune notices a listing that omits one
+	backups  []BackupRef // lets Prune notice a listing that omits a backup
 	replaces []digest
 }
 
@@ -33,14 +33,14 @@ type indexDocument struct {
 	Replaces []digest    `cbor:"3,keyasint,omitempty"`
 }
 
-// index shares the memory of known packs.
-func (d indexDocument) index(ref indexRef, known map[digest]*pack, in *tables) (*index, error) {
+// toIndex converts a decoded document to an index. It reuses the packs in known, to save memory.
+func (d indexDocument) toIndex(ref indexRef, known map[digest]*pack, in *packTableStore) (*index, error) {
 	x := &index{indexRef: ref, replaces: d.Replaces}
 	for _, table := range d.Packs {
 		p := known[table.Digest]
 		if p == nil {
 			var err error
-			if p, err = table.pack(in); err != nil {
+			if p, err = table.toPack(in); err != nil {
 				return nil, err
 			}
 		}
@@ -56,17 +56,17 @@ func (d indexDocument) index(ref indexRef, known map[digest]*pack, in *tables) (
 	return x, nil
 }
 
-func weightOf(entries int) int { return tableWeight + entries*entrySize }
+func packTableWeight(entries int) int { return indexWeightPerPack + entries*entrySize }
 
 func (x *index) weight() int {
-	sum := nameWeight * (len(x.backups) + len(x.replaces))
+	sum := indexWeightPerName * (len(x.backups) + len(x.replaces))
 	for _, p := range x.packs {
-		sum += weightOf(p.entries.length)
+		sum += packTableWeight(p.entries.length)
 	}
 	return sum
 }
 
-func (v *view) indexedBackups() set[BackupRef] {
+func (v *remoteView) indexedBackups() set[BackupRef] {
 	all := set[BackupRef]{}
 	for _, x := range v.indexes {
 		for _, ref := range x.backups {
@@ -76,8 +76,8 @@ func (v *view) indexedBackups() set[BackupRef] {
 	return all
 }
 
-// nextIndex returns an index of what no index has, which also replaces some others.
-func (v *view) nextIndex(replace []*index) *index {
+// nextIndex returns a new index with all packs and backups that are not indexed yet, plus the contents of the indexes that it replaces.
+func (v *remoteView) nextIndex(replace []*index) *index {
 	next := &index{packs: slices.Clone(v.unindexed)}
 	indexed := v.indexedBackups()
 	for _, ref := range v.listed.backups {
@@ -98,15 +98,15 @@ func (v *view) nextIndex(replace []*index) *index {
 			}
 		}
 	}
-	slices.SortFunc(next.packs, oldestFirst)
+	slices.SortFunc(next.packs, compareOldestFirst)
 	next.packs = slices.CompactFunc(next.packs, func(a, b *pack) bool { return a.digest == b.digest })
-	slices.SortFunc(next.backups, newestFirst)
+	slices.SortFunc(next.backups, compareNewestFirst)
 	next.backups = slices.Compact(next.backups)
 	return next
 }
 
-// smallIndexes returns the lightest indexes that fit a budget, if they are worth merging.
-func (v *view) smallIndexes(budget int) []*index {
+// smallIndexes returns the smallest indexes whose total weight fits the budget, or nil if there are too few to be worth merging.
+func (v *remoteView) smallIndexes(budget int) []*index {
 	weights := map[*index]int{}
 	for _, x := range v.indexes {
 		weights[x] = x.weight()
@@ -117,20 +117,20 @@ func (v *view) smallIndexes(budget int) []*index {
 			small = append(small, x)
 		}
 	}
-	if len(small) < mergeCount {
+	if len(small) < minMergeCount {
 		return nil
 	}
 	return small
 }
 
-// putIndex writes an index, in several objects if it is large. Only the last replaces others.
-func (r *Repository) putIndex(ctx context.Context, v *view, x *index) error {
+// putIndex uploads an index, split into several objects if it is large. Only the last object names the indexes that it replaces.
+func (r *Repository) putIndex(ctx context.Context, v *remoteView, x *index) error {
 	var ref indexRef
 	if len(v.indexes) > 0 {
-		ref.generation = successor(v.indexes[0].generation)
+		ref.generation = saturatingIncrement(v.indexes[0].generation)
 	}
 	put := func(doc indexDocument) error {
-		if err := v.lostTables(); err != nil {
+		if err := v.tableStoreErr(); err != nil {
 			return err
 		}
 		sealed, err := r.keys.seal(indexEnvelope, nil, doc)
@@ -144,7 +144,7 @@ func (r *Repository) putIndex(ctx context.Context, v *view, x *index) error {
 	weight := 0
 	for _, p := range x.packs {
 		doc.Packs = append(doc.Packs, p.table())
-		if weight += weightOf(p.entries.length); weight >= indexTarget {
+		if weight += packTableWeight(p.entries.length); weight >= maxIndexWeight {
 			if err := put(doc); err != nil {
 				return err
 			}
@@ -158,8 +158,8 @@ func (r *Repository) putIndex(ctx context.Context, v *view, x *index) error {
 	return put(doc)
 }
 
-// deleteIndexes spares those that are locked.
-func (r *Repository) deleteIndexes(ctx context.Context, v *view, refs []indexRef) error {
+// deleteIndexes deletes the given indexes, except for those under an object lock.
+func (r *Repository) deleteIndexes(ctx context.Context, v *remoteView, refs []indexRef) error {
 	_, err := deleteUnlocked(ctx, r, refs, func(ref indexRef) (string, time.Time) { return ref.name(), v.listed.written[ref.name()] })
 	return err
 }

@@ -79,7 +79,7 @@ func TestWritersCrashAndInterleave(t *testing.T) {
 			sim := &simulation{site: newSite(t), random: mathrand.New(mathrand.NewPCG(uint64(seed), 0))}
 			sim.run()
 			last := sim.save(noise(0, 6000))
-			sim.pruneDaily(4, without(must(sim.r.Backups(t.Context())), []BackupRef{last})...)
+			sim.pruneDaily(4, withoutBackups(must(sim.r.Backups(t.Context())), []BackupRef{last})...)
 			if sim.verify(last); sim.size(packsDir) > 25_000 || sim.names(marksDir) != nil || len(sim.drop) == 0 {
 				t.Errorf("%d backups were dropped; these objects stay: %v", len(sim.drop), sim.names(""))
 			}
@@ -140,7 +140,7 @@ func (s *simulation) job(r *Repository) func() (judge func()) {
 			}
 		}
 	case dice < 9:
-		for keep := 1 + s.random.IntN(2); len(s.kept) > keep; s.kept = without(s.kept, s.drop) {
+		for keep := 1 + s.random.IntN(2); len(s.kept) > keep; s.kept = withoutBackups(s.kept, s.drop) {
 			s.drop = append(s.drop, s.kept[s.random.IntN(len(s.kept))])
 		}
 		drop := slices.Clone(s.drop)

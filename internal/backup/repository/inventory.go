@@ -10,9 +10,9 @@ import (
 	"time"
 )
 
-// An inventory lists the deposits of one writer on the remote itself, so that a later writer's Prune spares them.
+// An inventory is a file on the remote that lists one cluster's deposits, so that Prune by a later cluster does not delete them.
 
-// inventoryRef names an inventory. Of each depositor, the one with the highest sequence counts.
+// inventoryRef identifies an inventory file. For each writing cluster, only the inventory with the highest sequence number is valid.
 type inventoryRef struct {
 	depositor digest
 	sequence  uint32
@@ -23,17 +23,16 @@ func (x inventoryRef) name() string {
 	return fmt.Sprintf("%s%010d-%s-%s", depositsDir, x.sequence, x.depositor, x.digest)
 }
 
-// Inventory is what the remote holds for a former writer.
+// Inventory lists the deposits that the remote keeps for a cluster that wrote to it earlier.
 type Inventory struct {
 	Items []Item
 	ref   inventoryRef
 	time  time.Time
 }
 
-func (r *Repository) depositor() digest { return digestOf([]byte(r.opts.Depositor)) }
+func (r *Repository) depositorID() digest { return digestOf([]byte(r.opts.Depositor)) }
 
-// currentInventories returns those that count, by their depositors.
-func (l *listing) currentInventories() map[digest]inventoryRef {
+func (l *remoteListing) currentInventories() map[digest]inventoryRef {
 	current := map[digest]inventoryRef{}
 	for _, ref := range l.inventories {
 		if ref.sequence >= current[ref.depositor].sequence {
@@ -55,7 +54,7 @@ func (r *Repository) readInventory(ctx context.Context, ref inventoryRef) (Inven
 }
 
 func (r *Repository) replaceInventory(ctx context.Context, old inventoryRef, items []Item) error {
-	next := inventoryRef{depositor: old.depositor, sequence: successor(old.sequence)}
+	next := inventoryRef{depositor: old.depositor, sequence: saturatingIncrement(old.sequence)}
 	content := Backup{BackupRef{Sequence: next.sequence, Time: r.opts.Now()}, next.depositor.String(), items}
 	sealed, err := r.keys.seal(inventoryEnvelope, nil, content.document())
 	if err != nil {
@@ -65,13 +64,13 @@ func (r *Repository) replaceInventory(ctx context.Context, old inventoryRef, ite
 	return r.putVerified(ctx, next.name(), sealed)
 }
 
-// RecordDeposits makes this writer's inventory equal to Options.Deposits.
+// RecordDeposits updates this cluster's inventory on the remote to list what Options.Deposits returns.
 func (r *Repository) RecordDeposits(ctx context.Context) error {
 	if err := r.recording.Acquire(ctx, 1); err != nil {
 		return err
 	}
 	defer r.recording.Release(1)
-	deposits, err := r.deposits(ctx)
+	deposits, err := r.currentDeposits(ctx)
 	if err != nil {
 		return err
 	}
@@ -79,11 +78,11 @@ func (r *Repository) RecordDeposits(ctx context.Context) error {
 	for _, d := range deposits {
 		items = append(items, Item{Scope: d.Scope, Roots: d.Roots, Meta: d.Meta})
 	}
-	l, err := list(ctx, r.remote, depositsDir)
+	l, err := listRemote(ctx, r.remote, depositsDir)
 	if err != nil {
 		return err
 	}
-	ref, exists := l.currentInventories()[r.depositor()]
+	ref, exists := l.currentInventories()[r.depositorID()]
 	var recorded Inventory
 	if exists {
 		recorded, err = r.readInventory(ctx, ref)
@@ -94,18 +93,18 @@ func (r *Repository) RecordDeposits(ctx context.Context) error {
 	case err == nil && reflect.DeepEqual(recorded.Items, items):
 		return nil
 	}
-	ref.depositor = r.depositor()
+	ref.depositor = r.depositorID()
 	return r.replaceInventory(ctx, ref, items)
 }
 
 // ForeignInventories returns the inventories of other writers that are not empty.
 func (r *Repository) ForeignInventories(ctx context.Context) (all []Inventory, _ error) {
-	l, err := list(ctx, r.remote, depositsDir)
+	l, err := listRemote(ctx, r.remote, depositsDir)
 	if err != nil {
 		return nil, err
 	}
 	current := l.currentInventories()
-	delete(current, r.depositor())
+	delete(current, r.depositorID())
 	for _, depositor := range slices.SortedFunc(maps.Keys(current), digest.compare) {
 		switch inv, err := r.readInventory(ctx, current[depositor]); {
 		case errors.Is(err, ErrDamaged):
@@ -119,17 +118,17 @@ func (r *Repository) ForeignInventories(ctx context.Context) (all []Inventory, _
 	return all, nil
 }
 
-// GiveUp ends the protection of another writer's deposits. It writes an empty inventory, for the old one may be locked.
+// GiveUp lets Prune delete another cluster's deposits. It writes a new, empty inventory, because the old one may be locked.
 func (r *Repository) GiveUp(ctx context.Context, inv Inventory) error {
 	return r.replaceInventory(ctx, inv.ref, nil)
 }
 
-// spareForeign makes the other writers users of their deposits.
-func (p *pruning) spareForeign(ctx context.Context, all users) error {
+// protectForeignDeposits adds other clusters' deposits to the trees that Prune must keep.
+func (p *pruneRun) protectForeignDeposits(ctx context.Context, all backupsByRoot) error {
 	inventories, err := p.r.ForeignInventories(ctx)
 	p.foreignUntil = map[Scope]time.Time{}
 	for _, inv := range inventories {
-		all.add(&BackupRef{ID: depositMark + inv.ref.name(), Time: inv.time}, inv.Items)
+		all.add(&BackupRef{ID: depositIDPrefix + inv.ref.name(), Time: inv.time}, inv.Items)
 		for _, item := range inv.Items {
 			if inv.time.After(p.foreignUntil[item.Scope]) {
 				p.foreignUntil[item.Scope] = inv.time
@@ -139,7 +138,7 @@ func (p *pruning) spareForeign(ctx context.Context, all users) error {
 	return err
 }
 
-func (p *pruning) deleteOldInventories(ctx context.Context) error {
+func (p *pruneRun) deleteOldInventories(ctx context.Context) error {
 	l := p.view.listed
 	current := l.currentInventories()
 	old := slices.DeleteFunc(slices.Clone(l.inventories), func(ref inventoryRef) bool { return current[ref.depositor] == ref })

@@ -20,15 +20,15 @@ import (
 
 const (
 	keySize = 32
-	// keyCopies is above one because nothing can be read without a key file.
-	keyCopies        = 2
+	// keyFileCopies is more than one, because no backup can be read without a key file.
+	keyFileCopies    = 2
 	signatureContext = "isonomia remote 1 keys\n"
 )
 
-// KeyRing has the secret keys of a remote. It encodes as JSON or CBOR.
+// KeyRing holds the encryption keys of a remote. It can be encoded as JSON or CBOR.
 type KeyRing struct {
-	Repository string   `json:"repository"` // random; tells this repository from others
-	Keys       [][]byte `json:"keys"`       // the last one encrypts
+	Repository string   `json:"repository"` // a random id that distinguishes this repository from others
+	Keys       [][]byte `json:"keys"`       // new objects are encrypted with the last key
 }
 
 // NewKeyRing returns the ring of a new repository.
@@ -36,13 +36,13 @@ func NewKeyRing() KeyRing {
 	return KeyRing{Repository: hex.EncodeToString(randomBytes(len(digest{})))}.Rotated()
 }
 
-// Rotated returns the ring with a new key. What is on the remote stays in use.
+// Rotated returns the ring with a new key added. Objects encrypted with the older keys remain in use.
 func (k KeyRing) Rotated() KeyRing {
 	k.Keys = append(slices.Clone(k.Keys), randomBytes(keySize))
 	return k
 }
 
-// String keeps the keys out of messages.
+// String returns a placeholder, so that the keys never appear in logs or errors.
 func (k KeyRing) String() string { return "(key ring)" }
 
 func (k KeyRing) keySet() (*keySet, error) {
@@ -52,20 +52,20 @@ func (k KeyRing) keySet() (*keySet, error) {
 	}
 	set := &keySet{byID: map[digest][]byte{}}
 	for _, key := range k.Keys {
-		set.current = digest(derive(key, nil, "key id"))
+		set.current = digest(deriveKey(key, nil, "key id"))
 		set.byID[set.current] = key
 	}
 	return set, nil
 }
 
-// Recipient is a recovery key as the cluster knows it. Without a Signer its key files are unsigned.
+// Recipient is the public part of a recovery key, to which key files are encrypted. Without a Signer, they are unsigned.
 type Recipient struct {
 	Recipient string
 	Signer    ed25519.PrivateKey
 }
 
 type keyFile struct {
-	Content   []byte `cbor:"1,keyasint"` // keyContent
+	Content   []byte `cbor:"1,keyasint"` // an encoded keyContent
 	Signature []byte `cbor:"2,keyasint,omitempty"`
 }
 
@@ -73,11 +73,11 @@ type keyContent struct {
 	Repository string   `cbor:"1,keyasint"`
 	Keys       [][]byte `cbor:"2,keyasint"`
 	Secret     []byte   `cbor:"3,keyasint"`
-	Sequence   uint32   `cbor:"4,keyasint"` // key files before this one
+	Sequence   uint32   `cbor:"4,keyasint"` // number of key files that existed before this one
 }
 
-// PublishKeys claims an empty remote, and stores the ring and a secret for each recipient, unless intact copies are
-// there. Call it before each Begin. An unchanged secret must have the same bytes.
+// PublishKeys claims an empty remote, and uploads the key ring and a secret, encrypted to each recipient, unless intact copies exist. Call it before
+// each Begin. An unchanged secret must be passed with identical bytes.
 func (r *Repository) PublishKeys(ctx context.Context, to []Recipient, secret []byte) error {
 	if r.opts.ReadOnly {
 		return ErrReadOnly
@@ -85,16 +85,16 @@ func (r *Repository) PublishKeys(ctx context.Context, to []Recipient, secret []b
 	if len(to) == 0 {
 		return errors.New("there is no recovery key, so nobody could decrypt the backups")
 	}
-	claimed, err := r.claimed(ctx)
+	claimed, err := r.isInitialized(ctx)
 	if err != nil {
 		return err
 	}
-	l, err := list(ctx, r.remote, keysDir)
+	l, err := listRemote(ctx, r.remote, keysDir)
 	if err != nil {
 		return err
 	}
 	for _, recipient := range to {
-		if err := r.publish(ctx, l.keys, recipient, secret); err != nil {
+		if err := r.publishKeyFiles(ctx, l.keys, recipient, secret); err != nil {
 			return fmt.Errorf("store the keys: %w", err)
 		}
 	}
@@ -104,29 +104,29 @@ func (r *Repository) PublishKeys(ctx context.Context, to []Recipient, secret []b
 	return r.remote.Put(ctx, versionName(r.ring.Repository), fmt.Appendf(nil, "isonomia remote %d\n", formatVersion))
 }
 
-// publish recognises its files by their names, because the writer cannot decrypt them. The tag covers the file's hash,
-// so nobody without the ring can make a file pass for one of them.
-func (r *Repository) publish(ctx context.Context, listed []string, to Recipient, secret []byte) error {
+// publishKeyFiles uploads key files for one recipient. The writer cannot decrypt them, so it recognises existing ones by a tag in their names. The
+// tag covers the file's hash, so nobody without the key ring can forge one.
+func (r *Repository) publishKeyFiles(ctx context.Context, listed []string, to Recipient, secret []byte) error {
 	content := keyContent{Repository: r.ring.Repository, Keys: r.ring.Keys, Secret: secret}
 	subject, err := cbor.Marshal([]any{content, to.Recipient, to.Signer != nil})
 	if err != nil {
 		return err
 	}
 	nameOf := func(hash string) string {
-		return keysDir + digest(derive(subject, []byte(hash), "key file")).String() + "-" + hash
+		return keysDir + digest(deriveKey(subject, []byte(hash), "key file")).String() + "-" + hash
 	}
 	copies := 0
 	for _, name := range listed {
 		if _, hash, _ := strings.Cut(name, "-"); nameOf(hash) != name {
 			continue
 		}
-		if _, err := getWhole(ctx, r.remote, name); err == nil {
+		if _, err := getVerified(ctx, r.remote, name); err == nil {
 			copies++
-		} else if !isLost(err) {
+		} else if !isDamagedOrMissing(err) {
 			return err
 		}
 	}
-	for content.Sequence = uint32(len(listed)); copies < keyCopies; copies++ {
+	for content.Sequence = uint32(len(listed)); copies < keyFileCopies; copies++ {
 		file, err := encryptKeyFile(content, to)
 		if err != nil {
 			return err
@@ -188,21 +188,21 @@ func parseKeyFile(plain []byte, verifier ed25519.PublicKey) (content keyContent,
 	return content, signed, err
 }
 
-// Unlocked is what a recovery key finds on a remote.
+// Unlocked holds the keys and secrets that a recovery key has decrypted on a remote.
 type Unlocked struct {
 	Ring    KeyRing
-	Secrets [][]byte // all that were published, newest first
+	Secrets [][]byte // all secrets ever published, newest first
 	Signed  bool
 }
 
-// Unlock finds the key ring. verifier is the public half of the recovery key's Signer. Anybody can encrypt to a
-// recovery key, so unsigned key files count only if they continue the signed ring, or there is none and they are allowed.
+// Unlock decrypts a remote's key ring with a recovery key. verifier is the public half of that key's Signer. Anybody can encrypt to a recovery key,
+// so an unsigned key file is used only if it extends the signed ring, or if no file is signed and allowUnsigned is set.
 func Unlock(ctx context.Context, rem remote.Store, identity age.Identity, verifier ed25519.PublicKey, allowUnsigned bool) (Unlocked, error) {
-	claims, err := list(ctx, rem, versionDir)
+	claims, err := listRemote(ctx, rem, versionDir)
 	if err != nil {
 		return Unlocked{}, err
 	}
-	l, err := list(ctx, rem, keysDir)
+	l, err := listRemote(ctx, rem, keysDir)
 	if err != nil {
 		return Unlocked{}, err
 	}
@@ -214,8 +214,8 @@ func Unlock(ctx context.Context, rem remote.Store, identity age.Identity, verifi
 			bySigned[signed] = append(bySigned[signed], content)
 		case errors.Is(err, ErrWrongKey):
 			wrongKey = err
-		case isLost(err):
-			damage = naming(name, err)
+		case isDamagedOrMissing(err):
+			damage = withObjectName(name, err)
 		default:
 			return Unlocked{}, err
 		}
@@ -223,7 +223,7 @@ func Unlock(ctx context.Context, rem remote.Store, identity age.Identity, verifi
 	switch signed, unsigned := bySigned[true], bySigned[false]; {
 	case len(signed) > 0:
 		ring := mergeKeyFiles(signed, claims, true).Ring
-		unsigned = slices.DeleteFunc(unsigned, func(file keyContent) bool { return !file.continues(ring) })
+		unsigned = slices.DeleteFunc(unsigned, func(file keyContent) bool { return !file.extendsRing(ring) })
 		return mergeKeyFiles(slices.Concat(signed, unsigned), claims, true), nil
 	case allowUnsigned && len(unsigned) > 0:
 		return mergeKeyFiles(unsigned, claims, false), nil
@@ -232,7 +232,7 @@ func Unlock(ctx context.Context, rem remote.Store, identity age.Identity, verifi
 	}
 	absent := ErrEmpty
 	for repository := range claims.versions {
-		if _, err := claims.claimedBy(repository, false); err != nil {
+		if _, err := claims.belongsToRepository(repository, false); err != nil {
 			return Unlocked{}, err
 		}
 		absent = fmt.Errorf("the remote is %w: %s is empty", ErrDamaged, keysDir)
@@ -240,14 +240,14 @@ func Unlock(ctx context.Context, rem remote.Store, identity age.Identity, verifi
 	return Unlocked{}, cmp.Or(errors.Join(wrongKey, damage), absent)
 }
 
-// continues reports whether the file adds keys to a ring. Its writer then knew the ring, and so could write backups anyway.
-func (c keyContent) continues(ring KeyRing) bool {
+// extendsRing reports whether the key file adds keys to the ring. Its author then knew the ring, and so could write backups anyway.
+func (c keyContent) extendsRing(ring KeyRing) bool {
 	n := len(ring.Keys)
 	return c.Repository == ring.Repository && len(c.Keys) > n && slices.EqualFunc(c.Keys[:n], ring.Keys, bytes.Equal)
 }
 
 func readKeyFile(ctx context.Context, rem remote.Store, name string, identity age.Identity, verifier ed25519.PublicKey) (keyContent, bool, error) {
-	data, err := getWhole(ctx, rem, name)
+	data, err := getVerified(ctx, rem, name)
 	if err == nil {
 		data, err = decryptKeyFile(data, identity)
 	}
@@ -257,8 +257,8 @@ func readKeyFile(ctx context.Context, rem remote.Store, name string, identity ag
 	return parseKeyFile(data, verifier)
 }
 
-// mergeKeyFiles keeps every key and secret, so that a late file of a deposed writer hides nothing.
-func mergeKeyFiles(files []keyContent, claims *listing, signed bool) Unlocked {
+// mergeKeyFiles combines the keys and secrets of all files, so that a file uploaded late by a former writer cannot hide any.
+func mergeKeyFiles(files []keyContent, claims *remoteListing, signed bool) Unlocked {
 	slices.SortStableFunc(files, func(a, b keyContent) int {
 		return cmp.Or(len(claims.versions[b.Repository])-len(claims.versions[a.Repository]), len(b.Keys)-len(a.Keys), cmp.Compare(b.Sequence, a.Sequence))
 	})

@@ -48,9 +48,9 @@ func TestKeyFiles(t *testing.T) {
 	_, err = other.unlock(&bucket{}, true)
 	wantError(t, err, ErrEmpty, "")
 
-	for range keyCopies + 1 { // one damaged copy does no harm, and is replaced
+	for range keyFileCopies + 1 { // one damaged copy does no harm, and is replaced
 		names := s.names(keysDir)
-		s.flip(names[slices.IndexFunc(names, func(name string) bool { _, err := getWhole(t.Context(), s, name); return err == nil })], 300)
+		s.flip(names[slices.IndexFunc(names, func(name string) bool { _, err := getVerified(t.Context(), s, name); return err == nil })], 300)
 		must(s.key.unlock(s, false))
 		check(t, s.r.PublishKeys(t.Context(), s.key.recipients(), []byte("canary secret")))
 	}

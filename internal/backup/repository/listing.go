@@ -29,8 +29,8 @@ const (
 	packsDir    = "packs/"
 	versionDir  = "version/"
 
-	timeLayout = "20060102T150405Z"
-	idDigits   = 16 // of a backup's ID
+	timeLayout     = "20060102T150405Z"
+	backupIDDigits = 16 // hexadecimal digits in a backup's ID
 )
 
 // digest is the first half of an object's BLAKE3 hash.
@@ -44,7 +44,7 @@ func digestOf(data []byte) digest {
 func (d digest) String() string           { return hex.EncodeToString(d[:]) }
 func (d digest) compare(other digest) int { return bytes.Compare(d[:], other[:]) }
 
-// parseDigest returns zero for bad text.
+// parseDigest parses a hexadecimal digest, and returns the zero digest if the text is invalid.
 func parseDigest(text string) (d digest) {
 	if raw, err := hex.DecodeString(text); err == nil && len(raw) == len(d) {
 		d = digest(raw)
@@ -58,7 +58,7 @@ func versionName(repository string) string {
 	return fmt.Sprintf("%s%d-%s", versionDir, formatVersion, repository)
 }
 
-// markReason says why a pack must not be used again.
+// markReason says why new backups must not use a pack.
 type markReason string
 
 const (
@@ -66,18 +66,18 @@ const (
 	markDamaged markReason = "damaged"
 )
 
-// mark is all in its object's name, so that it cannot be damaged, and a listing shows it.
-type mark struct {
+// packMark flags a pack as unused or damaged. All its fields are in its object's name, so a listing shows it, and it cannot be corrupted.
+type packMark struct {
 	pack   digest
 	time   time.Time
 	reason markReason
 }
 
-func (m mark) name() string {
+func (m packMark) name() string {
 	return fmt.Sprintf("%s%s-%s-%s", marksDir, m.pack, m.time.UTC().Format(timeLayout), m.reason)
 }
 
-// indexRef names an index. Its generation is above that of each index that it replaces.
+// indexRef identifies an index file. Its generation is higher than that of each index that it replaces.
 type indexRef struct {
 	generation uint32
 	digest     digest
@@ -85,22 +85,22 @@ type indexRef struct {
 
 func (x indexRef) name() string { return fmt.Sprintf("%s%010d-%s", indexDir, x.generation, x.digest) }
 
-// listing is what the names on a remote tell.
-type listing struct {
-	versions    map[string][]uint32 // by repository
+// remoteListing holds the parsed names of the objects on a remote.
+type remoteListing struct {
+	versions    map[string][]uint32 // format versions, by repository id
 	keys        []string
 	receipts    []string
 	backups     []BackupRef // newest first
 	indexes     []indexRef  // newest first
 	inventories []inventoryRef
 	packs       map[digest]int64
-	marks       map[digest][]mark
-	written     map[string]time.Time // of backups, indexes and inventories
+	marks       map[digest][]packMark
+	written     map[string]time.Time // upload times of backups, indexes and inventories, by name
 	objects     int
 	bytes       int64
 }
 
-func list(ctx context.Context, rem remote.Store, prefix string) (*listing, error) {
+func listRemote(ctx context.Context, rem remote.Store, prefix string) (*remoteListing, error) {
 	objects, err := rem.List(ctx, prefix)
 	if err != nil {
 		return nil, err
@@ -108,20 +108,20 @@ func list(ctx context.Context, rem remote.Store, prefix string) (*listing, error
 	return parseListing(objects), nil
 }
 
-func parseListing(objects []remote.Object) *listing {
-	l := &listing{versions: map[string][]uint32{}, packs: map[digest]int64{}, marks: map[digest][]mark{}, written: map[string]time.Time{}}
+func parseListing(objects []remote.Object) *remoteListing {
+	l := &remoteListing{versions: map[string][]uint32{}, packs: map[digest]int64{}, marks: map[digest][]packMark{}, written: map[string]time.Time{}}
 	for _, o := range objects {
 		l.add(o)
 		l.objects++
 		l.bytes += o.Size
 	}
-	slices.SortFunc(l.backups, newestFirst)
+	slices.SortFunc(l.backups, compareNewestFirst)
 	slices.SortStableFunc(l.indexes, func(a, b indexRef) int { return cmp.Compare(b.generation, a.generation) })
 	return l
 }
 
-// add takes an object only if its parsed name prints as it was. Everything else is somebody else's.
-func (l *listing) add(o remote.Object) {
+// add records an object only if its parsed name formats back to the same text. Other objects belong to somebody else, and are ignored.
+func (l *remoteListing) add(o remote.Object) {
 	dir, base := path.Split(o.Name)
 	var fields [3]string
 	copy(fields[:], strings.Split(base, "-"))
@@ -134,7 +134,7 @@ func (l *listing) add(o remote.Object) {
 		}
 	case marksDir:
 		at, _ := time.Parse(timeLayout, fields[1])
-		if m := (mark{first, at, markReason(fields[2])}); m.name() == o.Name {
+		if m := (packMark{first, at, markReason(fields[2])}); m.name() == o.Name {
 			l.marks[first] = append(l.marks[first], m)
 		}
 	case backupsDir:
@@ -172,11 +172,11 @@ func parseBackupName(name string) (BackupRef, bool) {
 	at, _ := time.Parse(timeLayout, fields[1])
 	id, _ := hex.DecodeString(fields[2])
 	ref := BackupRef{ID: hex.EncodeToString(id), Sequence: uint32(sequence), Time: at}
-	return ref, len(ref.ID) == idDigits && ref.name() == name
+	return ref, len(ref.ID) == backupIDDigits && ref.name() == name
 }
 
-// claimedBy reports whether the repository has its version object. A newer version beside it stops only writers.
-func (l *listing) claimedBy(repository string, readOnly bool) (bool, error) {
+// belongsToRepository reports whether the remote has the repository's version object. A newer format version is an error only for writers.
+func (l *remoteListing) belongsToRepository(repository string, readOnly bool) (bool, error) {
 	versions := l.versions[repository]
 	switch known := slices.Contains(versions, formatVersion); {
 	case len(l.versions) == 0:
@@ -189,14 +189,14 @@ func (l *listing) claimedBy(repository string, readOnly bool) (bool, error) {
 	return false, fmt.Errorf("the remote has format %d: %w", slices.Max(versions), ErrFormat)
 }
 
-func (l *listing) hasPack(d digest) bool {
+func (l *remoteListing) hasPack(d digest) bool {
 	_, ok := l.packs[d]
 	return ok
 }
 
-func (l *listing) marked(d digest, reason markReason) bool {
-	return slices.ContainsFunc(l.marks[d], func(m mark) bool { return m.reason == reason })
+func (l *remoteListing) hasMark(d digest, reason markReason) bool {
+	return slices.ContainsFunc(l.marks[d], func(m packMark) bool { return m.reason == reason })
 }
 
-// successor does not wrap around, whatever names others have put on the remote.
-func successor(n uint32) uint32 { return max(n, n+1) }
+// saturatingIncrement returns n+1 without wrapping around, because others may have put any number into names on the remote.
+func saturatingIncrement(n uint32) uint32 { return max(n, n+1) }

@@ -9,23 +9,22 @@ import (
 	"github.com/isonomia-mesh/isonomia/internal/backup/remote"
 )
 
-// PutLock returns how long the remote must lock new objects for a period of Options.Lock. The extra quarter is the time
-// in which no lock needs extending.
+// PutLock returns the object lock duration for new objects, given Options.Lock. It adds a quarter, during which no lock needs extending.
 func PutLock(period time.Duration) time.Duration { return period + period/4 }
 
-// receipt says that everything in use was locked until a time.
-type receipt struct {
+// lockReceipt is a file on the remote which records that all objects in use were locked until the given time.
+type lockReceipt struct {
 	Until int64 `cbor:"1,keyasint"`
 }
 
-// ExtendLocks makes sure that all backups but those in drop, and all that they use, stay locked for Options.Lock from
-// now. Call it after each backup. Four times in a period it costs a request for each object, and otherwise a few.
+// ExtendLocks makes sure that all backups except those in drop, and all their objects, stay locked for Options.Lock from now. Call it after each
+// backup. Four times per lock period it makes one request per object; otherwise it makes only a few.
 func (r *Repository) ExtendLocks(ctx context.Context, drop []BackupRef) (extended int, err error) {
 	if r.opts.Lock == 0 {
 		return 0, nil
 	}
 	now := r.opts.Now()
-	if locked, err := r.lockedUntil(ctx, now.Add(r.opts.Lock)); locked || err != nil {
+	if locked, err := r.isLockedUntil(ctx, now.Add(r.opts.Lock)); locked || err != nil {
 		return 0, err
 	}
 	v, err := r.viewForWriting(ctx)
@@ -33,7 +32,7 @@ func (r *Repository) ExtendLocks(ctx context.Context, drop []BackupRef) (extende
 		return 0, err
 	}
 	until := now.Add(PutLock(r.opts.Lock))
-	names := append(v.inUse(drop), versionName(r.ring.Repository))
+	names := append(v.objectsInUse(drop), versionName(r.ring.Repository))
 	err = inParallel(ctx, parallelRequests, names, func(ctx context.Context, _ int, name string) error {
 		if err := r.remote.ExtendLock(ctx, name, until); !errors.Is(err, remote.ErrNotFound) {
 			return err
@@ -43,7 +42,7 @@ func (r *Repository) ExtendLocks(ctx context.Context, drop []BackupRef) (extende
 	if err != nil {
 		return 0, err
 	}
-	sealed, err := r.keys.seal(receiptEnvelope, nil, receipt{until.Unix()})
+	sealed, err := r.keys.seal(lockReceiptEnvelope, nil, lockReceipt{until.Unix()})
 	if err != nil {
 		return 0, err
 	}
@@ -51,22 +50,22 @@ func (r *Repository) ExtendLocks(ctx context.Context, drop []BackupRef) (extende
 		return 0, err
 	}
 	for _, name := range v.listed.receipts {
-		_ = r.remote.Delete(ctx, name) // most are still locked, and go another time
+		_ = r.remote.Delete(ctx, name) // most old receipts are still locked, and are deleted in a later run
 	}
 	return len(names), nil
 }
 
-func (r *Repository) lockedUntil(ctx context.Context, t time.Time) (bool, error) {
-	l, err := list(ctx, r.remote, locksDir)
+func (r *Repository) isLockedUntil(ctx context.Context, t time.Time) (bool, error) {
+	l, err := listRemote(ctx, r.remote, locksDir)
 	if err != nil {
 		return false, err
 	}
 	for _, name := range l.receipts {
-		var doc receipt
-		if err := r.getDocument(ctx, name, receiptEnvelope, &doc); err != nil && !isUnreadable(err) {
+		var doc lockReceipt
+		if err := r.getDocument(ctx, name, lockReceiptEnvelope, &doc); err != nil && !isUnreadable(err) {
 			return false, err
 		}
-		// A receipt from a wrong clock or a longer period says nothing of the objects that were written since.
+		// Ignore a receipt written with a wrong clock or a longer lock period: it does not cover the objects that were written since.
 		if spare := time.Unix(doc.Until, 0).Sub(t); spare >= 0 && spare <= PutLock(r.opts.Lock)-r.opts.Lock {
 			return true, nil
 		}
@@ -74,10 +73,10 @@ func (r *Repository) lockedUntil(ctx context.Context, t time.Time) (bool, error)
 	return false, nil
 }
 
-// inUse names what kept backups use or the next may reuse. Prune copies what is needed out of marked packs.
-func (v *view) inUse(drop []BackupRef) []string {
+// objectsInUse returns the objects that kept backups use or the next may reuse. It omits marked packs, from which Prune copies what is needed.
+func (v *remoteView) objectsInUse(drop []BackupRef) []string {
 	names := slices.Clone(v.listed.keys)
-	for _, ref := range without(v.listed.backups, drop) {
+	for _, ref := range withoutBackups(v.listed.backups, drop) {
 		names = append(names, ref.name())
 	}
 	for _, ref := range v.listed.currentInventories() {
@@ -94,16 +93,16 @@ func (v *view) inUse(drop []BackupRef) []string {
 	return names
 }
 
-// AsOf hides the objects that were written after t, by the remote's clock. Somebody who has stolen the keys cannot
-// change a locked bucket's past, but can add false objects to it. Open the result with Options.ReadOnly.
-func AsOf(store remote.Store, t time.Time) remote.Store { return pastStore{store, t} }
+// AsOf hides the objects that were written after t, by the remote's clock. An attacker with stolen keys cannot change the old objects in a locked
+// bucket, but can add forged ones. Open the result with Options.ReadOnly.
+func AsOf(store remote.Store, t time.Time) remote.Store { return pointInTimeStore{store, t} }
 
-type pastStore struct {
+type pointInTimeStore struct {
 	remote.Store
 	at time.Time
 }
 
-func (s pastStore) List(ctx context.Context, prefix string) ([]remote.Object, error) {
+func (s pointInTimeStore) List(ctx context.Context, prefix string) ([]remote.Object, error) {
 	objects, err := s.Store.List(ctx, prefix)
 	return slices.DeleteFunc(objects, func(o remote.Object) bool { return o.Modified.After(s.at) }), err
 }

@@ -12,14 +12,14 @@ import (
 )
 
 const (
-	idSize         = len(tree.ID{})
-	entrySize      = idSize + lengthSize
-	maxPackEntries = 32768
-	maxEntry       = 1 << 20 // a stored object, and the references in it
+	idSize            = len(tree.ID{})
+	entrySize         = idSize + lengthFieldSize
+	maxPackEntries    = 32768
+	maxPackEntryBytes = 1 << 20 // limit in bytes for one stored object, including its references
 )
 
-// objectKind says whether an object refers to others. A pack holds one kind, so that trees can be walked without
-// reading their chunks.
+// objectKind distinguishes data chunks from tree nodes, which refer to other objects. A pack holds only one kind, so that trees can be walked without
+// downloading chunks.
 type objectKind byte
 
 const (
@@ -27,32 +27,32 @@ const (
 	nodeKind  objectKind = 2
 )
 
-// key identifies an object in a scope. It needs the kind, because a file may have the same bytes as a directory.
-type key struct {
+// objectKey identifies an object within a scope. It includes the kind, because a file's chunk may have the same bytes as a directory node.
+type objectKey struct {
 	kind objectKind
 	id   tree.ID
 }
 
-// pack describes a pack. It does not change once the pack is written.
+// pack describes a pack file, which stores many small objects on the remote. It is immutable once the file is written.
 type pack struct {
 	digest  digest
 	header  []byte
 	size    int
 	scope   Scope
 	kind    objectKind
-	created time.Time // a copy keeps the time of the oldest original
-	entries *table    // nil until the pack is sealed
+	created time.Time    // a repacked pack keeps the time of its oldest source pack
+	entries *storedTable // nil until the pack is encrypted for upload
 }
 
-// entry is an object in a pack. It begins where the one before it ends.
-type entry struct {
+// packEntry locates one object in a pack. The object starts where the previous entry ends.
+type packEntry struct {
 	id  tree.ID
 	end uint32
 }
 
 func (p *pack) name() string { return packName(p.digest) }
 
-// offset returns the plain bytes before an entry; for their number, those of all.
+// offset returns the plaintext offset of entry i. If i is the number of entries, it returns their total size.
 func (p *pack) offset(i int) int {
 	if i == 0 {
 		return 0
@@ -60,7 +60,7 @@ func (p *pack) offset(i int) int {
 	return int(p.entry(i - 1).end)
 }
 
-// packTable is the document at the end of a pack. Its copy in an index also has the last three fields.
+// packTable is the table of contents at the end of a pack. The last three fields are set only in its copy in an index.
 type packTable struct {
 	Scope   Scope      `cbor:"1,keyasint"`
 	Kind    objectKind `cbor:"2,keyasint"`
@@ -72,14 +72,14 @@ type packTable struct {
 }
 
 func (p *pack) table() packTable {
-	entries := make([]entry, p.entries.length)
+	entries := make([]packEntry, p.entries.length)
 	for i := range entries {
 		entries[i] = p.entry(i)
 	}
 	return p.tableOf(entries)
 }
 
-func (p *pack) tableOf(entries []entry) packTable {
+func (p *pack) tableOf(entries []packEntry) packTable {
 	encoded := make([]byte, 0, len(entries)*entrySize)
 	var start uint32
 	for _, e := range entries {
@@ -89,30 +89,30 @@ func (p *pack) tableOf(entries []entry) packTable {
 	return packTable{p.scope, p.kind, p.created.Unix(), encoded, p.digest, p.header, p.size}
 }
 
-var errTable = fmt.Errorf("%w: bad table of contents", ErrDamaged)
+var errBadPackTable = fmt.Errorf("%w: bad table of contents", ErrDamaged)
 
-func (t packTable) pack(in *tables) (*pack, error) {
+func (t packTable) toPack(in *packTableStore) (*pack, error) {
 	count := len(t.Entries) / entrySize
-	if t.Kind != chunkKind && t.Kind != nodeKind || len(t.Header) != headerSize || !validSize(t.Size) ||
+	if t.Kind != chunkKind && t.Kind != nodeKind || len(t.Header) != headerSize || !isValidEncryptedSize(t.Size) ||
 		count*entrySize != len(t.Entries) || count > maxPackEntries {
-		return nil, errTable
+		return nil, errBadPackTable
 	}
 	p := &pack{t.Digest, t.Header, t.Size, t.Scope, t.Kind, time.Unix(t.Created, 0), nil}
-	entries := make([]entry, 0, count)
+	entries := make([]packEntry, 0, count)
 	var end uint32
 	for raw := range slices.Chunk(t.Entries, entrySize) {
 		length := binary.BigEndian.Uint32(raw[idSize:])
-		if end += length; length == 0 || length > maxEntry || int(end) > plainSize(t.Size) {
-			return nil, errTable
+		if end += length; length == 0 || length > maxPackEntryBytes || int(end) > plainSize(t.Size) {
+			return nil, errBadPackTable
 		}
-		entries = append(entries, entry{tree.ID(raw), end})
+		entries = append(entries, packEntry{tree.ID(raw), end})
 	}
 	in.store(p, entries)
 	return p, nil
 }
 
-// readTable describes a pack that no index has.
-func (r *Repository) readTable(ctx context.Context, d digest, size int64, in *tables) (*pack, error) {
+// readTable downloads the table of contents of a pack that is in no index.
+func (r *Repository) readTable(ctx context.Context, d digest, size int64, in *packTableStore) (*pack, error) {
 	header, err := r.remote.Get(ctx, packName(d), 0, headerSize)
 	if err != nil {
 		return nil, err
@@ -139,23 +139,23 @@ func (r *Repository) readTable(ctx context.Context, d digest, size int64, in *ta
 		return nil, err
 	}
 	table.Digest, table.Header, table.Size = d, p.header, p.size
-	return table.pack(in)
+	return table.toPack(in)
 }
 
-// reference leads from a node to an object.
-type reference struct {
-	key
-	bytes int64 // plain bytes of the files below it
+// childReference points from a tree node to a child object.
+type childReference struct {
+	objectKey
+	bytes int64 // total plaintext size of the files under the child
 }
 
 const (
-	referenceSize = 1 + idSize + 8
-	maxReferenced = 1 << 50
+	referenceSize      = 1 + idSize + 8
+	maxReferencedBytes = 1 << 50
 )
 
-// appendNode encodes an entry of a pack of nodes. It repeats the references that are in stored, so that Prune can
-// follow them after the snapshot's key is gone.
-func appendNode(dst []byte, refs []reference, stored []byte) []byte {
+// appendNode encodes a tree node as a pack entry. It repeats the references outside the node's encrypted form, so that Prune can follow them even
+// after the snapshot's key is gone.
+func appendNode(dst []byte, refs []childReference, stored []byte) []byte {
 	dst = binary.BigEndian.AppendUint32(dst, uint32(len(refs)))
 	for _, ref := range refs {
 		dst = append(append(dst, byte(ref.kind)), ref.id[:]...)
@@ -164,33 +164,33 @@ func appendNode(dst []byte, refs []reference, stored []byte) []byte {
 	return append(dst, stored...)
 }
 
-var errNode = fmt.Errorf("%w: the object's list of the other backup objects that it needs cannot be decoded", ErrDamaged)
+var errBadNodeReferences = fmt.Errorf("%w: the object's list of the other backup objects that it needs cannot be decoded", ErrDamaged)
 
-func parseNode(data []byte) (refs []reference, stored []byte, err error) {
-	if len(data) < lengthSize || binary.BigEndian.Uint32(data) > uint32((len(data)-lengthSize)/referenceSize) {
-		return nil, nil, errNode
+func parseNode(data []byte) (refs []childReference, stored []byte, err error) {
+	if len(data) < lengthFieldSize || binary.BigEndian.Uint32(data) > uint32((len(data)-lengthFieldSize)/referenceSize) {
+		return nil, nil, errBadNodeReferences
 	}
-	refs, data = make([]reference, binary.BigEndian.Uint32(data)), data[lengthSize:]
+	refs, data = make([]childReference, binary.BigEndian.Uint32(data)), data[lengthFieldSize:]
 	for i := range refs {
 		kind, size := objectKind(data[0]), binary.BigEndian.Uint64(data[1+idSize:])
-		if kind != chunkKind && kind != nodeKind || size > maxReferenced {
-			return nil, nil, errNode
+		if kind != chunkKind && kind != nodeKind || size > maxReferencedBytes {
+			return nil, nil, errBadNodeReferences
 		}
-		refs[i], data = reference{key{kind, tree.ID(data[1:])}, int64(size)}, data[referenceSize:]
+		refs[i], data = childReference{objectKey{kind, tree.ID(data[1:])}, int64(size)}, data[referenceSize:]
 	}
 	return refs, data, nil
 }
 
-func bytesOf(refs []reference) (sum int64) {
+func totalReferencedBytes(refs []childReference) (sum int64) {
 	for _, ref := range refs {
 		sum += ref.bytes
 	}
 	return sum
 }
 
-// object is an entry of a pack, parsed.
+// object is a chunk or tree node, as read from or written to a pack.
 type object struct {
-	key
-	refs   []reference
+	objectKey
+	refs   []childReference
 	stored []byte
 }

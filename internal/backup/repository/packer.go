@@ -9,29 +9,28 @@ import (
 )
 
 const (
-	// The size of packs follows the uplink, so that an interruption loses only about packTime of work.
-	minPack  = 1 << 20
-	maxPack  = 8 << 20
-	packTime = 15 * time.Second
+	// The pack size adapts to the upload speed, so that an interruption loses only about targetPackUploadTime of work.
+	minPackBytes         = 1 << 20
+	maxPackBytes         = 8 << 20
+	targetPackUploadTime = 15 * time.Second
 
 	parallelPuts = 3
-	// indexEvery bounds the packs whose tables must be read after an interruption.
-	indexEvery = 64
+	// packsPerIndex is how often an upload writes an index. It limits how many pack tables must be read one by one after an interruption.
+	packsPerIndex = 64
 )
 
-// packer fills packs and writes them in the background. After a failed write all its methods fail. Only one goroutine
-// at a time may call them.
+// packer collects objects into packs and uploads them in the background. It is not safe for concurrent use. A failed upload fails all later calls.
 type packer struct {
 	r        *Repository
-	view     *view
+	view     *remoteView
 	ctx      context.Context
 	fail     context.CancelCauseFunc
 	open     map[objectKind]*openPack
-	buffers  chan []byte // one for each write that may start
+	buffers  chan []byte // one free buffer for each upload that may start
 	puts     sync.WaitGroup
 	target   atomic.Int64
 	uploaded atomic.Int64
-	release  func() // of boundGarbage; nil while all buffers are small
+	release  func() // undoes lowerGCPercent; nil while all buffers are small
 
 	mu      sync.Mutex
 	written []*pack
@@ -40,34 +39,34 @@ type packer struct {
 type openPack struct {
 	*pack // nil while body is empty
 	body  []byte
-	added []entry
+	added []packEntry
 }
 
-func (r *Repository) newPacker(ctx context.Context, v *view) *packer {
+func (r *Repository) newPacker(ctx context.Context, v *remoteView) *packer {
 	w := &packer{r: r, view: v, open: map[objectKind]*openPack{chunkKind: {}, nodeKind: {}}, buffers: make(chan []byte, parallelPuts)}
 	w.ctx, w.fail = context.WithCancelCause(ctx)
-	w.target.Store(minPack)
+	w.target.Store(minPackBytes)
 	for range parallelPuts {
 		w.buffers <- nil
 	}
 	return w
 }
 
-// add copies an object into a pack, and returns that. Its digest is set once flush has returned.
+// add copies an object into an open pack, and returns that pack. The pack's digest is set once flush has returned.
 func (w *packer) add(ctx context.Context, scope Scope, o object, created time.Time) (*pack, error) {
 	p, target := w.open[o.kind], int(w.target.Load())
-	if o.kind == nodeKind { // they are few, and would hold a large buffer all the time
-		target = minPack
+	if o.kind == nodeKind { // tree nodes are few, and would tie up a large buffer for the whole upload
+		target = minPackBytes
 	}
-	size := len(p.body) + lengthSize + len(o.refs)*referenceSize + len(o.stored)
-	if p.pack != nil && (p.scope != scope || size+weightOf(len(p.added)) > target || len(p.added) == maxPackEntries) {
-		if err := w.send(ctx, p); err != nil {
+	size := len(p.body) + lengthFieldSize + len(o.refs)*referenceSize + len(o.stored)
+	if p.pack != nil && (p.scope != scope || size+packTableWeight(len(p.added)) > target || len(p.added) == maxPackEntries) {
+		if err := w.startUpload(ctx, p); err != nil {
 			return nil, err
 		}
-	} else if room := sealedSize(padded(target)); size > minPack/2 && cap(p.body) < room {
-		p.body = append(make([]byte, 0, room), p.body...) // in one step: growing leaves much garbage
+	} else if room := sealedSize(paddedLength(target)); size > minPackBytes/2 && cap(p.body) < room {
+		p.body = append(make([]byte, 0, room), p.body...) // allocate the full size at once, because gradual growth leaves much garbage
 		if w.release == nil {
-			w.release = boundGarbage()
+			w.release = lowerGCPercent()
 		}
 	}
 	if p.pack == nil {
@@ -79,16 +78,16 @@ func (w *packer) add(ctx context.Context, scope Scope, o object, created time.Ti
 	} else {
 		p.body = append(p.body, o.stored...)
 	}
-	p.added = append(p.added, entry{o.id, uint32(len(p.body))})
+	p.added = append(p.added, packEntry{o.id, uint32(len(p.body))})
 	return p.pack, context.Cause(w.ctx)
 }
 
-// send starts to write a pack, and empties p.
-func (w *packer) send(ctx context.Context, p *openPack) error {
+// startUpload starts uploading a full pack in the background, and resets p for the next pack.
+func (w *packer) startUpload(ctx context.Context, p *openPack) error {
 	full := *p
 	select {
 	case buffer := <-w.buffers:
-		if full.kind == nodeKind { // it keeps its small buffer
+		if full.kind == nodeKind { // copy the data, so that the pack of nodes keeps its small buffer
 			full.body, buffer = append(buffer, full.body...), full.body[:0]
 		}
 		*p = openPack{body: buffer}
@@ -115,42 +114,42 @@ func (w *packer) put(p openPack) error {
 	if err := w.r.remote.Put(w.ctx, p.name(), sealed); err != nil {
 		return err
 	}
-	if p.size > minPack/2 { // a small one measures only latency
-		w.target.Store(packTarget(p.size, time.Since(began)))
+	if p.size > minPackBytes/2 { // the upload time of a small pack shows only latency, not speed
+		w.target.Store(nextPackSize(p.size, time.Since(began)))
 	}
 	w.uploaded.Add(int64(p.size))
 	w.mu.Lock()
 	w.written = append(w.written, p.pack)
 	written := w.written
 	w.mu.Unlock()
-	if len(written)%indexEvery == 0 {
-		return w.r.putIndex(w.ctx, w.view, &index{packs: written[len(written)-indexEvery:]})
+	if len(written)%packsPerIndex == 0 {
+		return w.r.putIndex(w.ctx, w.view, &index{packs: written[len(written)-packsPerIndex:]})
 	}
 	return nil
 }
 
-// packTarget returns the size for packs after one took so long. It is a power of two, which needs no padding.
-func packTarget(size int, took time.Duration) int64 {
-	target := int64(maxPack)
-	for target > minPack && float64(target)*took.Seconds() > float64(size)*packTime.Seconds() {
+// nextPackSize chooses the size of future packs from the upload time of one pack. The size is a power of two, which needs no padding.
+func nextPackSize(size int, took time.Duration) int64 {
+	target := int64(maxPackBytes)
+	for target > minPackBytes && float64(target)*took.Seconds() > float64(size)*targetPackUploadTime.Seconds() {
 		target /= 2
 	}
 	return target
 }
 
-// flush waits until all that was added is on the remote, and returns every pack written so far.
+// flush waits until all added objects are on the remote, and returns every pack written so far.
 func (w *packer) flush(ctx context.Context) ([]*pack, error) {
 	defer context.AfterFunc(ctx, func() { w.fail(ctx.Err()) })()
 	for _, p := range w.open {
 		if p.pack != nil {
-			if err := w.send(ctx, p); err != nil {
+			if err := w.startUpload(ctx, p); err != nil {
 				return nil, err
 			}
 		}
 		p.body = nil
 	}
 	w.puts.Wait()
-	for range parallelPuts { // reading back needs the memory
+	for range parallelPuts { // free the buffers, because reading the packs back needs the memory
 		<-w.buffers
 		w.buffers <- nil
 	}

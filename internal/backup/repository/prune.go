@@ -12,45 +12,45 @@ import (
 	"github.com/isonomia-mesh/isonomia/internal/backup/remote"
 )
 
-// PruneResult says what a Prune has done, also if it failed.
+// PruneResult reports what Prune has done, even if it failed.
 type PruneResult struct {
-	Dropped         int         // backups
-	Marked, Deleted int         // packs
+	Dropped         int         // number of backups
+	Marked, Deleted int         // numbers of packs
 	Copied, Freed   int64       // bytes of packs
 	Stored          int64       // bytes on the remote at the end
-	Broken          []BackupRef // kept backups that lack objects, newest first
+	Broken          []BackupRef // kept backups with missing objects, newest first
 }
 
-// Prune deletes the backups in drop and keeps all others. It marks the packs that are no longer needed, and deletes
-// those that were marked a grace time ago. It reads every kept record and node, so run it about daily.
+// Prune deletes the backups in drop and keeps all others. It marks the packs that are no longer needed, and deletes those that were marked at least a
+// grace period ago. It reads every kept record and tree node, so run it about daily.
 //
-// A backup that is locked stays listed, and must be dropped again. Prune deletes nothing if a kept record is
-// unreadable, if the listing is incomplete, or if no whole backup would remain.
+// A locked backup stays listed, and must be dropped again later. Prune deletes nothing if a kept record is unreadable, if the listing is incomplete,
+// or if no complete backup would remain.
 func (r *Repository) Prune(ctx context.Context, drop []BackupRef) (PruneResult, error) {
 	return r.prune(ctx, drop, false)
 }
 
-// PruneFull is Prune for a remote that may not even take a mark. It deletes unused packs at once, so nobody may upload meanwhile.
+// PruneFull is Prune for a remote that is too full even for a mark. It deletes unused packs at once, so no upload may run meanwhile.
 func (r *Repository) PruneFull(ctx context.Context, drop []BackupRef) (PruneResult, error) {
 	return r.prune(ctx, drop, true)
 }
 
 func (r *Repository) prune(ctx context.Context, drop []BackupRef, full bool) (PruneResult, error) {
-	p := &pruning{r: r, dropped: set[BackupRef]{}, full: full}
-	if err := p.decide(ctx, drop); err != nil {
+	p := &pruneRun{r: r, dropped: set[BackupRef]{}, full: full}
+	if err := p.makePlan(ctx, drop); err != nil {
 		return p.result, fmt.Errorf("nothing was pruned: %w", err)
 	}
 	if err := p.deleteRecords(ctx); err != nil {
 		return p.result, err
 	}
-	if p.result.Dropped < len(p.drop) && (r.opts.Lock == 0 || full) { // no mark would outlast their locks, so they count as kept
-		if err := p.decide(ctx, nil); err != nil {
+	if p.result.Dropped < len(p.drop) && (r.opts.Lock == 0 || full) { // some records are locked and a mark might expire first, so plan again with those backups kept
+		if err := p.makePlan(ctx, nil); err != nil {
 			return p.result, err
 		}
 	}
-	// Deleting comes before writing, because the remote may be full.
+	// Delete before writing, because the remote may be full.
 	for _, step := range []func(context.Context) error{p.deletePacks, p.deleteMarks, p.deleteOldInventories, p.markUnused, p.repackAll, p.compactIndexes, r.RecordDeposits} {
-		if err := step(ctx); full && errors.Is(err, remote.ErrFull) && p.result.Deleted == len(p.remove) { // tidying can wait
+		if err := step(ctx); full && errors.Is(err, remote.ErrFull) && p.result.Deleted == len(p.remove) { // the remaining steps only tidy up, and can wait for the next prune
 			p.result.Stored = p.view.listed.bytes - p.result.Freed
 			break
 		} else if err != nil {
@@ -60,28 +60,27 @@ func (r *Repository) prune(ctx context.Context, drop []BackupRef, full bool) (Pr
 	return p.result, nil
 }
 
-// pruning is one run of Prune.
-type pruning struct {
+type pruneRun struct {
 	prunePlan
 	r        *Repository
-	earlier  *listing // before that of the view
+	earlier  *remoteListing // the listing taken before the view's own listing
 	drop     []BackupRef
 	written  []*pack
 	full     bool
 	deposits []Deposit
 
-	mu      sync.Mutex // guards what follows during parallel requests
+	mu      sync.Mutex // guards the fields below during parallel requests
 	dropped set[BackupRef]
 	result  PruneResult
 }
 
-func (p *pruning) decide(ctx context.Context, drop []BackupRef) error {
-	// A listing is not atomic. Only three of them order the marks before the records, and those before their packs.
+func (p *pruneRun) makePlan(ctx context.Context, drop []BackupRef) error {
+	// Listings are not atomic. So list three times, to see the marks before the backup records, and the records before their packs.
 	first, err := p.r.viewForWriting(ctx)
 	if err != nil {
 		return err
 	}
-	if p.deposits, err = p.r.deposits(ctx); err != nil { // like the records
+	if p.deposits, err = p.r.currentDeposits(ctx); err != nil { // like the records, deposits must be read between the two views
 		return err
 	}
 	p.r.opts.Forget()
@@ -102,28 +101,28 @@ func (p *pruning) decide(ctx context.Context, drop []BackupRef) error {
 			p.due[d] = true
 		}
 	}
-	if err := v.incomplete(); err != nil {
+	if err := v.checkComplete(); err != nil {
 		return err
 	}
 	unlisted, err := p.findUnlisted(ctx, first, records)
 	if err != nil {
 		return err
 	}
-	if hidden := without(unlisted, v.listed.backups); len(hidden) > 0 {
+	if hidden := withoutBackups(unlisted, v.listed.backups); len(hidden) > 0 {
 		return fmt.Errorf("%w: it lacks %s", ErrListing, hidden[0].name())
 	}
-	kept := without(records, drop)
-	p.drop = without(records, kept)
-	return p.planFor(ctx, append(kept, unlisted...))
+	kept := withoutBackups(records, drop)
+	p.drop = withoutBackups(records, kept)
+	return p.planForKeptBackups(ctx, append(kept, unlisted...))
 }
 
-// findUnlisted returns the backups that the first view knows, and that exist although the later listing of the records lacks them.
-func (p *pruning) findUnlisted(ctx context.Context, first *view, records []BackupRef) (unlisted []BackupRef, err error) {
+// findUnlisted returns the backups that the first view knows and that still exist, although the later listing of records omits them.
+func (p *pruneRun) findUnlisted(ctx context.Context, first *remoteView, records []BackupRef) (unlisted []BackupRef, err error) {
 	known := first.indexedBackups()
 	for _, ref := range first.listed.backups {
 		known[ref] = true
 	}
-	doubtful := without(slices.Collect(maps.Keys(known)), records)
+	doubtful := withoutBackups(slices.Collect(maps.Keys(known)), records)
 	err = inParallel(ctx, parallelRequests, doubtful, func(ctx context.Context, _ int, ref BackupRef) error {
 		_, err := p.r.remote.Get(ctx, ref.name(), 0, 1)
 		p.mu.Lock()
@@ -138,8 +137,8 @@ func (p *pruning) findUnlisted(ctx context.Context, first *view, records []Backu
 	return unlisted, err
 }
 
-func (p *pruning) planFor(ctx context.Context, kept []BackupRef) error {
-	all, unreadable, err := p.r.readUsers(ctx, kept)
+func (p *pruneRun) planForKeptBackups(ctx context.Context, kept []BackupRef) error {
+	all, unreadable, err := p.r.readBackupRoots(ctx, kept)
 	if err != nil {
 		return err
 	}
@@ -154,12 +153,12 @@ func (p *pruning) planFor(ctx context.Context, kept []BackupRef) error {
 		}
 	}
 	all.addDeposits(p.deposits, p.now)
-	if err := p.spareForeign(ctx, all); err != nil {
+	if err := p.protectForeignDeposits(ctx, all); err != nil {
 		return err
 	}
 	for scope := range p.view.catalogs {
 		if all[scope] == nil {
-			all[scope] = nil // nothing of it is kept
+			all[scope] = nil // no backup uses this scope, so all its packs are unused
 		}
 	}
 	for scope, roots := range all {
@@ -168,7 +167,7 @@ func (p *pruning) planFor(ctx context.Context, kept []BackupRef) error {
 			return err
 		}
 		p.addScope(scope, u)
-		if err := u.err(p.view); err != nil { // what is not found looks unused
+		if err := u.err(p.view); err != nil { // stop, because objects that were not found would look unused
 			return err
 		}
 	}
@@ -181,8 +180,8 @@ func (p *pruning) planFor(ctx context.Context, kept []BackupRef) error {
 	return nil
 }
 
-// deleteRecords leaves a locked record for later. Its packs outlast it, because a mark is due only after a whole lock.
-func (p *pruning) deleteRecords(ctx context.Context) error {
+// deleteRecords deletes the dropped backups' records, except locked ones. Their packs survive, because a mark takes effect only after a lock period.
+func (p *pruneRun) deleteRecords(ctx context.Context) error {
 	deleted, err := deleteUnlocked(ctx, p.r, p.drop, func(ref BackupRef) (string, time.Time) { return ref.name(), p.view.listed.written[ref.name()] })
 	for _, ref := range deleted {
 		p.dropped[ref] = true
@@ -191,8 +190,8 @@ func (p *pruning) deleteRecords(ctx context.Context) error {
 	return err
 }
 
-// deletePacks first reads the packs that it relies on, so that it never deletes the last good copy of an object.
-func (p *pruning) deletePacks(ctx context.Context) error {
+// deletePacks first verifies the packs that hold the remaining copies, so that it never deletes the last good copy of an object.
+func (p *pruneRun) deletePacks(ctx context.Context) error {
 	verdicts := map[*pack]error{}
 	for d, replacements := range p.remove {
 		for other := range replacements {
@@ -214,21 +213,21 @@ func (p *pruning) deletePacks(ctx context.Context) error {
 	return err
 }
 
-// deleteMarks takes only the marks of packs that an earlier Prune deleted. So no listing shows a pack without its mark.
-func (p *pruning) deleteMarks(ctx context.Context) error {
-	var marks []mark
+// deleteMarks deletes only the marks of packs that an earlier Prune has deleted, so that no listing shows a pack without its mark.
+func (p *pruneRun) deleteMarks(ctx context.Context) error {
+	var marks []packMark
 	for d := range p.due {
 		if !p.earlier.hasPack(d) && !p.view.listed.hasPack(d) {
 			marks = append(marks, p.view.listed.marks[d]...)
 		}
 	}
-	_, err := deleteUnlocked(ctx, p.r, marks, func(m mark) (string, time.Time) { return m.name(), m.time })
+	_, err := deleteUnlocked(ctx, p.r, marks, func(m packMark) (string, time.Time) { return m.name(), m.time })
 	return err
 }
 
-func (p *pruning) markUnused(ctx context.Context) error { return p.markPacks(ctx, p.mark) }
+func (p *pruneRun) markUnused(ctx context.Context) error { return p.markPacks(ctx, p.mark) }
 
-func (p *pruning) markPacks(ctx context.Context, packs []*pack) error {
+func (p *pruneRun) markPacks(ctx context.Context, packs []*pack) error {
 	err := inParallel(ctx, parallelRequests, packs, func(ctx context.Context, _ int, old *pack) error {
 		return p.r.putMark(ctx, old.digest, markUnused)
 	})
@@ -238,13 +237,13 @@ func (p *pruning) markPacks(ctx context.Context, packs []*pack) error {
 	return err
 }
 
-// repackAll leaves an object that proves unreadable where it is. Its pack is then marked, but not deleted.
-func (p *pruning) repackAll(ctx context.Context) error {
+// repackAll copies live objects into new packs. An unreadable object stays where it is; its pack is marked, but not deleted.
+func (p *pruneRun) repackAll(ctx context.Context) error {
 	w := p.r.newPacker(ctx, p.view)
 	defer w.close()
 	for _, job := range p.repack {
-		_, err := p.r.read(ctx, p.view, job.scope, job.objects, func(o object) error {
-			from, _ := p.view.best(job.scope, o.key)
+		_, err := p.r.readObjects(ctx, p.view, job.scope, job.objects, func(o object) error {
+			from, _ := p.view.bestCopy(job.scope, o.objectKey)
 			_, err := w.add(ctx, job.scope, o, from.created)
 			return err
 		})
@@ -262,7 +261,7 @@ func (p *pruning) repackAll(ctx context.Context) error {
 	return nil
 }
 
-func (p *pruning) compactIndexes(ctx context.Context) error {
+func (p *pruneRun) compactIndexes(ctx context.Context) error {
 	v, err := p.r.viewForWriting(ctx, p.written...)
 	if err != nil {
 		return err
@@ -271,7 +270,7 @@ func (p *pruning) compactIndexes(ctx context.Context) error {
 		if err := p.r.putIndex(ctx, v, x); err != nil {
 			return err
 		}
-		if v, err = p.r.viewForWriting(ctx); err != nil { // reads it back
+		if v, err = p.r.viewForWriting(ctx); err != nil { // refreshing the view reads the new index back
 			return err
 		}
 	}

@@ -7,70 +7,70 @@ import (
 	"time"
 )
 
-// smallPack is the size below which packs are merged, so that a restore needs few requests.
-const smallPack = minPack / 2
+// smallPackBytes is the size below which packs are merged, so that a restore needs few requests.
+const smallPackBytes = minPackBytes / 2
 
-// prunePlan is what one Prune does to packs. It is decided without I/O.
+// prunePlan lists the packs that one Prune marks, repacks and deletes. It is computed without I/O.
 type prunePlan struct {
-	view  *view
-	due   set[digest] // marked a grace time ago, and before the records were listed
+	view  *remoteView
+	due   set[digest] // packs marked at least a grace period ago, and before the backup records were listed
 	now   time.Time
 	grace time.Duration
-	// newest is the time of the newest backup. A younger pack belongs to an upload that may resume.
+	// newest is the time of the newest backup. A pack created after it belongs to an interrupted upload that may resume.
 	newest time.Time
-	// unmarked removes unused packs without marking them first.
+	// unmarked allows deleting unused packs without marking them first.
 	unmarked bool
-	// foreignUntil is when a former writer last recorded deposits in each scope.
+	// foreignUntil holds, for each scope, when another cluster last recorded deposits in it.
 	foreignUntil map[Scope]time.Time
 
-	remove map[digest]set[*pack] // with the packs that have its live objects now
+	remove map[digest]set[*pack] // packs to delete, each with the packs that now hold its live objects
 	mark   []*pack
-	repack []repack
-	needed set[digest] // missing, but an index must go on naming it
+	repack []repackJob
+	needed set[digest] // packs that an index must keep listing even if they are missing
 	broken set[BackupRef]
 }
 
-// repack copies objects into new packs, and then marks the old ones.
-type repack struct {
+// repackJob lists the live objects to copy into new packs, and the old packs to mark afterwards.
+type repackJob struct {
 	scope   Scope
-	objects []key
+	objects []objectKey
 	packs   []*pack
 }
 
-// packUse is what kept backups need of a pack.
-type packUse struct {
-	objects      []key // those whose best copy is here
+// packUsage describes which objects of a pack the kept backups need.
+type packUsage struct {
+	objects      []objectKey // the live objects whose best copy is in this pack
 	bytes        int
-	replacements set[*pack] // usable packs with the best copies of other live objects
-	essential    bool       // a live object has no usable copy elsewhere
+	replacements set[*pack] // usable packs that hold the best copies of this pack's other live objects
+	essential    bool       // some live object has no usable copy in another pack
 }
 
-func (v *view) useOf(p *pack, u *usage) packUse {
-	use := packUse{replacements: set[*pack]{}}
+func (v *remoteView) usageOfPack(p *pack, u *scopeUsage) packUsage {
+	use := packUsage{replacements: set[*pack]{}}
 	for i := range p.entries.length {
-		at := location{p, i}
+		at := objectLocation{p, i}
 		if !u.live.has(at.key()) {
 			continue
 		}
-		best, condition := v.best(p.scope, at.key())
-		if best != p && condition == usable {
+		best, condition := v.bestCopy(p.scope, at.key())
+		if best != p && condition == packUsable {
 			use.replacements[best] = true
 			continue
 		}
 		if use.essential = true; best == p && u.lost[at.key()] == nil {
-			use.objects, use.bytes = append(use.objects, at.key()), use.bytes+at.to()-at.from()
+			use.objects, use.bytes = append(use.objects, at.key()), use.bytes+at.endOffset()-at.startOffset()
 		}
 	}
 	return use
 }
 
-// young does not believe a time in the future, or a wrong clock would keep a pack for ever.
-func (plan *prunePlan) young(p *pack) bool {
+// isTooNewToPrune reports whether an upload may still need the pack. It ignores times far in the future, or a wrong clock would keep a pack forever.
+func (plan *prunePlan) isTooNewToPrune(p *pack) bool {
 	age := plan.now.Sub(p.created)
 	return age > -plan.grace && (age < plan.grace || p.created.After(plan.newest))
 }
 
-func (plan *prunePlan) addScope(scope Scope, u *usage) {
+func (plan *prunePlan) addScope(scope Scope, u *scopeUsage) {
 	maps.Copy(plan.broken, u.broken)
 	if c := plan.view.catalogs[scope]; c != nil {
 		for _, kind := range []objectKind{nodeKind, chunkKind} {
@@ -79,30 +79,30 @@ func (plan *prunePlan) addScope(scope Scope, u *usage) {
 	}
 }
 
-func (plan *prunePlan) addPacks(scope Scope, packs []*pack, u *usage) {
-	move, small := repack{scope: scope}, repack{}
+func (plan *prunePlan) addPacks(scope Scope, packs []*pack, u *scopeUsage) {
+	move, small := repackJob{scope: scope}, repackJob{}
 	for _, p := range packs {
-		use, condition := plan.view.useOf(p, u), plan.view.condition(p)
-		uncertain := !p.created.After(u.blind.Add(plan.grace)) // it may hold what is below a lost node
+		use, condition := plan.view.usageOfPack(p, u), plan.view.condition(p)
+		uncertain := !p.created.After(u.blind.Add(plan.grace)) // the pack may hold children of a tree node that cannot be read
 		switch {
-		case condition != usable && use.essential:
+		case condition != packUsable && use.essential:
 			move.objects, plan.needed[p.digest] = append(move.objects, use.objects...), true
-		case uncertain || condition == missing:
+		case uncertain || condition == packMissing:
 		case plan.due[p.digest]:
 			plan.remove[p.digest] = use.replacements
-		case len(plan.view.listed.marks[p.digest]) > 0 || plan.young(p):
+		case len(plan.view.listed.marks[p.digest]) > 0 || plan.isTooNewToPrune(p):
 		case !use.essential && plan.unmarked:
 			plan.remove[p.digest] = use.replacements
 		case !use.essential:
 			plan.mark = append(plan.mark, p)
-		case !p.created.After(plan.foreignUntil[scope]): // a new pack would have a key that the former writer lacks
+		case !p.created.After(plan.foreignUntil[scope]): // do not repack: the new pack would use a key that the other cluster lacks
 		case 2*use.bytes < p.offset(p.entries.length):
 			move.objects, move.packs = append(move.objects, use.objects...), append(move.packs, p)
-		case p.size < smallPack:
+		case p.size < smallPackBytes:
 			small.objects, small.packs = append(small.objects, use.objects...), append(small.packs, p)
 		}
 	}
-	if len(small.packs) >= mergeCount {
+	if len(small.packs) >= minMergeCount {
 		move.objects, move.packs = append(move.objects, small.objects...), append(move.packs, small.packs...)
 	}
 	if len(move.objects) > 0 {
@@ -110,7 +110,7 @@ func (plan *prunePlan) addPacks(scope Scope, packs []*pack, u *usage) {
 	}
 }
 
-// addUnreadable removes the packs that have lost their tables, if all kept backups are whole without them.
+// addUnreadable plans to delete the packs whose table of contents is damaged, if all kept backups are complete without them.
 func (plan *prunePlan) addUnreadable() {
 	for d := range plan.due {
 		if len(plan.broken) == 0 && errors.Is(plan.view.unreadable[packName(d)], ErrDamaged) {
@@ -119,16 +119,16 @@ func (plan *prunePlan) addUnreadable() {
 	}
 }
 
-// compactedIndex returns the index that replaces the small and the outdated ones, or nil if that would gain nothing.
-func (v *view) compactedIndex(needed set[digest], dropped set[BackupRef]) *index {
-	gone := func(p *pack) bool { return v.condition(p) == missing && !needed[p.digest] }
+// compactedIndex returns an index that replaces the small and the outdated indexes, or nil if that would gain nothing.
+func (v *remoteView) compactedIndex(needed set[digest], dropped set[BackupRef]) *index {
+	gone := func(p *pack) bool { return v.condition(p) == packMissing && !needed[p.digest] }
 	isDropped := func(ref BackupRef) bool { return dropped[ref] }
 	var replace []*index
 	worthwhile := len(v.unindexed) > 0 || len(v.nextIndex(nil).backups) > 0
 	for _, x := range v.indexes {
 		rest := slices.DeleteFunc(slices.Clone(x.packs), gone)
 		outdated := 4*len(rest) < 3*len(x.packs) || slices.ContainsFunc(x.backups, isDropped)
-		if outdated || x.weight() < indexTarget/2 {
+		if outdated || x.weight() < maxIndexWeight/2 {
 			replace = append(replace, x)
 			worthwhile = worthwhile || outdated || len(replace) > 1
 		}

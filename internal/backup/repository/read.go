@@ -12,19 +12,19 @@ import (
 )
 
 const (
-	maxSpan       = 4 << 20   // bytes of one ranged read
-	maxGap        = 256 << 10 // unwanted bytes that cost less than another request
-	parallelSpans = 4
-	readTries     = 2 // damage may have happened on the way
+	maxRangeReadBytes  = 4 << 20
+	maxRangeGapBytes   = 256 << 10 // reading this many unwanted bytes is cheaper than another request
+	parallelRangeReads = 4
+	readTries          = 2 // retry once, because the data may have been corrupted in transit
 )
 
-// readRange reads the segments of a pack that hold the plain bytes between two offsets.
-func (r *Repository) readRange(ctx context.Context, p *pack, from, to int) (plain plainRange, _ error) {
+// readRange downloads and decrypts the segments of a pack that hold the plaintext between two offsets.
+func (r *Repository) readRange(ctx context.Context, p *pack, from, to int) (plain decryptedRange, _ error) {
 	e, err := r.keys.envelope(packEnvelope, p.header, p.size)
 	if err != nil {
 		return plain, err
 	}
-	first, end := from/segmentSize, segmentsOf(to)
+	first, end := from/segmentSize, segmentCount(to)
 	for range readTries {
 		sealed, err := r.remote.Get(ctx, p.name(), int64(e.offset(first)), int64(e.offset(end)-e.offset(first)))
 		if err != nil {
@@ -37,12 +37,12 @@ func (r *Repository) readRange(ctx context.Context, p *pack, from, to int) (plai
 	return plain, nil
 }
 
-// spansOf sorts locations, and groups those that one request can read.
-func spansOf(all []location) (spans [][]location) {
-	slices.SortFunc(all, func(a, b location) int { return cmp.Or(oldestFirst(a.pack, b.pack), a.entry-b.entry) })
+// groupIntoRangeReads sorts object locations, and groups those that one ranged request can read.
+func groupIntoRangeReads(all []objectLocation) (spans [][]objectLocation) {
+	slices.SortFunc(all, func(a, b objectLocation) int { return cmp.Or(compareOldestFirst(a.pack, b.pack), a.entry-b.entry) })
 	for len(all) > 0 {
 		n := 1
-		for n < len(all) && all[n].pack == all[0].pack && all[n].from()-all[n-1].to() <= maxGap && all[n].to()-all[0].from() <= maxSpan {
+		for n < len(all) && all[n].pack == all[0].pack && all[n].startOffset()-all[n-1].endOffset() <= maxRangeGapBytes && all[n].endOffset()-all[0].startOffset() <= maxRangeReadBytes {
 			n++
 		}
 		spans, all = append(spans, all[:n]), all[n:]
@@ -50,38 +50,38 @@ func spansOf(all []location) (spans [][]location) {
 	return spans
 }
 
-func (p plainRange) object(at location) (o object, err error) {
-	o.key = at.key()
-	if o.stored, err = p.slice(at.from(), at.to()); err == nil && o.kind == nodeKind {
+func (p decryptedRange) object(at objectLocation) (o object, err error) {
+	o.objectKey = at.key()
+	if o.stored, err = p.slice(at.startOffset(), at.endOffset()); err == nil && o.kind == nodeKind {
 		o.refs, o.stored, err = parseNode(o.stored)
 	}
 	return o, err
 }
 
-// read calls use for the objects, one at a time and in any order. It returns those of which no copy is readable, each
-// with an error that names its pack, or with a *snapshotstore.MissingError if no pack is known to have it.
-func (r *Repository) read(ctx context.Context, v *view, scope Scope, keys []key, use func(object) error) (lost map[key]error, err error) {
-	lost = make(map[key]error, len(keys))
+// readObjects calls use for each object, one at a time and in any order. It returns the objects without a readable copy, each with an error that
+// names its pack, or with a *snapshotstore.MissingError if no known pack has it.
+func (r *Repository) readObjects(ctx context.Context, v *remoteView, scope Scope, keys []objectKey, use func(object) error) (lost map[objectKey]error, err error) {
+	lost = make(map[objectKey]error, len(keys))
 	for _, k := range keys {
 		lost[k] = &snapshotstore.MissingError{ID: k.id}
 	}
 	for nth := 0; ; nth++ {
-		var next []location
+		var next []objectLocation
 		for k := range lost {
-			if copies := v.copies(scope, k); nth < len(copies) {
+			if copies := v.findCopies(scope, k); nth < len(copies) {
 				next = append(next, copies[nth])
 			}
 		}
 		if len(next) == 0 {
-			return lost, v.lostTables()
+			return lost, v.tableStoreErr()
 		}
 		err := r.readCopies(ctx, next, func(o object, fault error) error {
 			if fault == nil {
-				delete(lost, o.key)
+				delete(lost, o.objectKey)
 				return use(o)
 			}
 			if nth == 0 {
-				lost[o.key] = fault
+				lost[o.objectKey] = fault
 			}
 			return nil
 		})
@@ -91,29 +91,29 @@ func (r *Repository) read(ctx context.Context, v *view, scope Scope, keys []key,
 	}
 }
 
-// readCopies calls each for the locations, one at a time. A pack with a fault becomes a suspect.
-func (r *Repository) readCopies(ctx context.Context, locations []location, each func(o object, fault error) error) error {
+// readCopies reads the objects at the locations, and calls each for one at a time. A pack that fails to read is noted as suspect.
+func (r *Repository) readCopies(ctx context.Context, locations []objectLocation, each func(o object, fault error) error) error {
 	var mu sync.Mutex
-	return inParallel(ctx, parallelSpans, spansOf(locations), func(ctx context.Context, _ int, span []location) error {
+	return inParallel(ctx, parallelRangeReads, groupIntoRangeReads(locations), func(ctx context.Context, _ int, span []objectLocation) error {
 		p := span[0].pack
-		plain, err := r.readRange(ctx, p, span[0].from(), span[len(span)-1].to())
+		plain, err := r.readRange(ctx, p, span[0].startOffset(), span[len(span)-1].endOffset())
 		if err != nil && !isUnreadable(err) {
-			return naming(p.name(), err)
+			return withObjectName(p.name(), err)
 		}
 		mu.Lock()
 		defer mu.Unlock()
 		for _, at := range span {
-			o, fault := object{key: at.key()}, err
+			o, fault := object{objectKey: at.key()}, err
 			if err == nil {
 				o, fault = plain.object(at)
 			}
-			if err := p.entries.in.err(); err != nil { // the fault is not the pack's
+			if err := p.entries.in.err(); err != nil { // the local table cache has failed, so the pack is not to blame
 				return err
 			}
-			if isLost(fault) {
+			if isDamagedOrMissing(fault) {
 				r.suspects.Store(p.digest, true)
 			}
-			if err := each(o, naming(p.name(), fault)); err != nil {
+			if err := each(o, withObjectName(p.name(), fault)); err != nil {
 				return err
 			}
 		}
@@ -121,18 +121,18 @@ func (r *Repository) readCopies(ctx context.Context, locations []location, each 
 	})
 }
 
-// readByID reads objects of either kind, and returns the IDs that no pack has. The cached view may be older than a
-// backup or a Prune, so it looks again after a failure, until the view brings nothing new.
+// readByID reads chunks or tree nodes, and returns the IDs that no pack has. The cached view may predate a backup or a Prune, so after a failure it
+// refreshes the view and retries, until a refresh brings nothing new.
 func (r *Repository) readByID(ctx context.Context, scope Scope, ids []tree.ID, use func(object) error) (absent []tree.ID, err error) {
-	v := cmp.Or(r.view.Load(), &view{})
+	v := cmp.Or(r.view.Load(), &remoteView{})
 	for again := true; ; {
-		lost, err := r.read(ctx, v, scope, v.keysOf(scope, ids), use)
+		lost, err := r.readObjects(ctx, v, scope, v.keysOf(scope, ids), use)
 		if err != nil {
 			return nil, err
 		}
 		if len(lost) == 0 {
 			if r.hasNewSuspects(v) {
-				_, _ = r.refresh(ctx) // to mark them; the read has succeeded with other copies
+				_, _ = r.refresh(ctx) // refreshing marks the suspect packs; the read itself succeeded with other copies
 			}
 			return nil, nil
 		}
@@ -144,27 +144,27 @@ func (r *Repository) readByID(ctx context.Context, scope Scope, ids []tree.ID, u
 			}
 		}
 		if !again {
-			return ids, cmp.Or(fault, v.unknownPack())
+			return ids, cmp.Or(fault, v.unreadablePackError())
 		}
 		old := v
-		if v, err = r.refresh(ctx); err != nil { // this also marks what was found damaged
+		if v, err = r.refresh(ctx); err != nil { // refreshing also marks the packs that were found damaged
 			return nil, errors.Join(fault, err)
 		}
-		again = slices.ContainsFunc(v.keysOf(scope, ids), func(k key) bool {
-			was, _ := old.best(scope, k)
-			now, condition := v.best(scope, k)
-			return now != was && condition < damaged
+		again = slices.ContainsFunc(v.keysOf(scope, ids), func(k objectKey) bool {
+			was, _ := old.bestCopy(scope, k)
+			now, condition := v.bestCopy(scope, k)
+			return now != was && condition < packDamaged
 		})
 	}
 }
 
-// keysOf chooses for each ID the kind that has the better copy.
-func (v *view) keysOf(scope Scope, ids []tree.ID) []key {
-	keys := make([]key, len(ids))
+// keysOf returns the object key for each ID. If an ID exists both as a chunk and as a tree node, it picks the kind with the better copy.
+func (v *remoteView) keysOf(scope Scope, ids []tree.ID) []objectKey {
+	keys := make([]objectKey, len(ids))
 	for i, id := range ids {
-		keys[i] = key{chunkKind, id}
-		if node, asNode := v.best(scope, key{nodeKind, id}); node != nil {
-			if _, asChunk := v.best(scope, keys[i]); asNode <= asChunk {
+		keys[i] = objectKey{chunkKind, id}
+		if node, asNode := v.bestCopy(scope, objectKey{nodeKind, id}); node != nil {
+			if _, asChunk := v.bestCopy(scope, keys[i]); asNode <= asChunk {
 				keys[i].kind = nodeKind
 			}
 		}

@@ -1,6 +1,6 @@
-// Package repository keeps backups on a remote: encrypted, deduplicated, and pruned without locks. It knows the trees of
-// snapshotstore, but nothing of what they mean. docs/internals/REMOTE-FORMAT.md defines the format, and says why writers, readers
-// and Prune may run at the same time.
+// Package repository is the storage format for backups on a remote: encrypted, deduplicated, and pruned without locks. It stores the file trees of
+// package snapshotstore without interpreting them. docs/internals/REMOTE-FORMAT.md defines the format, and explains why writers, readers and Prune
+// may run at the same time.
 package repository
 
 import (
@@ -33,33 +33,33 @@ var (
 )
 
 const (
-	defaultGrace = 24 * time.Hour
-	// parallelRequests is for small requests, whose time is mostly latency.
+	defaultGracePeriod = 24 * time.Hour
+	// parallelRequests is how many small requests run at once. Their time is mostly latency.
 	parallelRequests = 8
 )
 
-// Scope names a group of trees that share packs, such as the snapshots of one component. It may be any text.
+// Scope names a group of file trees that share pack files, such as the snapshots of one service. It may be any text.
 type Scope string
 
 // Options configure a Repository. The zero value is valid.
 type Options struct {
-	// ReadOnly forbids all writes. Without it, even a read marks a damaged pack, which is safe from any node.
+	// ReadOnly forbids all writes. Without it, even a read may upload a mark for a damaged pack, which is safe from any node.
 	ReadOnly bool
-	// Lock is the period of object lock. The remote must be opened with PutLock of it.
+	// Lock is how long objects must stay under S3 object lock. Open the remote with PutLock(Lock) as its lock duration.
 	Lock time.Duration
-	// Grace is how long Prune spares new packs, and waits between marking and deleting; default a day.
+	// Grace is how long Prune keeps new packs, and how long it waits between marking and deleting a pack. The default is a day.
 	Grace time.Duration
 	// Now defaults to time.Now.
 	Now func() time.Time
-	// Deposits returns the trees that the remote holds outside of any backup. Prune keeps them, and Check looks at them. Optional.
+	// Deposits, if set, returns the trees that the remote holds outside of any backup. Prune keeps them, and Check verifies them.
 	Deposits func(context.Context) ([]Deposit, error)
-	// Depositor tells this writer's deposits from those of former writers.
+	// Depositor identifies this cluster, to tell its deposits from those of clusters that wrote to the remote earlier.
 	Depositor string
-	// Forget is for a remote that answers listings from memory. After it, the next listing must be a new one. Optional.
+	// Forget, if set, is called when the next listing must come from the remote itself rather than from a cache.
 	Forget func()
 }
 
-// Repository is safe for concurrent use, and needs no Close. Keep it between runs: it caches the index.
+// Repository reads and writes the backups on one remote. It is safe for concurrent use and needs no Close. Reuse it: it caches the index.
 type Repository struct {
 	remote remote.Store
 	ring   KeyRing
@@ -68,19 +68,19 @@ type Repository struct {
 
 	refreshing *semaphore.Weighted // held while view is replaced
 	recording  *semaphore.Weighted // held while the inventory is replaced
-	view       atomic.Pointer[view]
-	suspects   sync.Map                               // digests of packs that failed a read, and have no mark yet
-	readBack   sync.Map                               // when a deposit has verified each pack, by its digest
-	committed  atomic.Pointer[map[scopedRoot]closure] // the trees of the last backup
+	view       atomic.Pointer[remoteView]
+	suspects   sync.Map                                 // digests of packs that failed a read, and are not yet marked as damaged
+	readBack   sync.Map                                 // when each pack was last read back for a deposit, by digest
+	committed  atomic.Pointer[map[scopedRoot]treePacks] // the packs that each tree of the last backup uses
 }
 
-// Open writes nothing, and accepts an empty remote. It returns ErrForeign if the remote belongs to another ring.
+// Open opens a repository without writing to it; the remote may be empty. It returns ErrForeign if the remote belongs to another key ring.
 func Open(ctx context.Context, rem remote.Store, ring KeyRing, opts Options) (*Repository, error) {
 	keys, err := ring.keySet()
 	if err != nil {
 		return nil, err
 	}
-	opts.Grace = cmp.Or(opts.Grace, defaultGrace)
+	opts.Grace = cmp.Or(opts.Grace, defaultGracePeriod)
 	if opts.Now == nil {
 		opts.Now = time.Now
 	}
@@ -88,24 +88,24 @@ func Open(ctx context.Context, rem remote.Store, ring KeyRing, opts Options) (*R
 		opts.Forget = func() {}
 	}
 	r := &Repository{remote: rem, ring: ring, keys: keys, opts: opts, refreshing: semaphore.NewWeighted(1), recording: semaphore.NewWeighted(1)}
-	r.committed.Store(&map[scopedRoot]closure{})
-	if _, err := r.claimed(ctx); err != nil {
+	r.committed.Store(&map[scopedRoot]treePacks{})
+	if _, err := r.isInitialized(ctx); err != nil {
 		return nil, err
 	}
 	return r, nil
 }
 
-// claimed reports whether the remote has this repository's version object.
-func (r *Repository) claimed(ctx context.Context) (bool, error) {
-	l, err := list(ctx, r.remote, versionDir)
+// isInitialized reports whether the remote has this repository's version object.
+func (r *Repository) isInitialized(ctx context.Context) (bool, error) {
+	l, err := listRemote(ctx, r.remote, versionDir)
 	if err != nil {
 		return false, err
 	}
-	return l.claimedBy(r.ring.Repository, r.opts.ReadOnly)
+	return l.belongsToRepository(r.ring.Repository, r.opts.ReadOnly)
 }
 
-// viewForWriting refreshes the view. The version object sorts last, so a listing that was cut short lacks it.
-func (r *Repository) viewForWriting(ctx context.Context, written ...*pack) (*view, error) {
+// viewForWriting refreshes the view, and fails if the listing lacks the version object. That sorts last, so this detects a truncated listing.
+func (r *Repository) viewForWriting(ctx context.Context, written ...*pack) (*remoteView, error) {
 	if r.opts.ReadOnly {
 		return nil, ErrReadOnly
 	}
@@ -113,19 +113,19 @@ func (r *Repository) viewForWriting(ctx context.Context, written ...*pack) (*vie
 	if err != nil {
 		return nil, err
 	}
-	claimed, err := v.listed.claimedBy(r.ring.Repository, false)
+	claimed, err := v.listed.belongsToRepository(r.ring.Repository, false)
 	if err == nil && !claimed {
 		err = fmt.Errorf("%w, or the remote was emptied: the listing lacks the file %s, which marks the remote as this cluster's", ErrListing, versionName(r.ring.Repository))
 	}
 	return v, err
 }
 
-// getWhole reads an object and verifies it against the hash at the end of its name.
-func getWhole(ctx context.Context, rem remote.Store, name string) ([]byte, error) {
+// getVerified downloads a whole object, and verifies it against the hash at the end of its name.
+func getVerified(ctx context.Context, rem remote.Store, name string) ([]byte, error) {
 	for range readTries {
 		data, err := rem.Get(ctx, name, 0, maxObject)
 		if err != nil {
-			return nil, naming(name, err)
+			return nil, withObjectName(name, err)
 		}
 		if Matches(name, data) {
 			return data, nil
@@ -134,7 +134,7 @@ func getWhole(ctx context.Context, rem remote.Store, name string) ([]byte, error
 	return nil, fmt.Errorf("%s: %w: its content does not match its name", name, ErrDamaged)
 }
 
-// Matches reports whether data have the hash at the end of an object's name.
+// Matches reports whether data has the hash with which the object's name ends.
 func Matches(name string, data []byte) bool {
 	return strings.HasPrefix(digestOf(data).String(), name[strings.LastIndexAny(name, "/-")+1:])
 }
@@ -144,36 +144,37 @@ func (r *Repository) putVerified(ctx context.Context, name string, data []byte) 
 	if err := r.remote.Put(ctx, name, data); err != nil {
 		return err
 	}
-	_, err := getWhole(ctx, r.remote, name)
+	_, err := getVerified(ctx, r.remote, name)
 	return err
 }
 
 // getDocument reads, decrypts and decodes an object.
 func (r *Repository) getDocument(ctx context.Context, name string, kind envelopeKind, into any) error {
-	data, err := getWhole(ctx, r.remote, name)
+	data, err := getVerified(ctx, r.remote, name)
 	if err == nil {
 		data, err = r.keys.open(kind, data)
 	}
 	if err == nil {
 		err = parseDocument(data, into)
 	}
-	return naming(name, err)
+	return withObjectName(name, err)
 }
 
-// naming makes sure that an error, if there is one, names an object.
-func naming(name string, err error) error {
+func withObjectName(name string, err error) error {
 	if err == nil || strings.Contains(err.Error(), name) {
 		return err
 	}
 	return fmt.Errorf("%s: %w", name, err)
 }
 
-// isUnreadable tells the faults of one object from those of the remote, which may pass.
+// isUnreadable reports whether err is a permanent fault of one object, rather than a possibly temporary failure of the remote.
 func isUnreadable(err error) bool {
-	return isLost(err) || errors.Is(err, ErrUnknownKey) || errors.Is(err, ErrFormat)
+	return isDamagedOrMissing(err) || errors.Is(err, ErrUnknownKey) || errors.Is(err, ErrFormat)
 }
 
-func isLost(err error) bool { return errors.Is(err, ErrDamaged) || errors.Is(err, remote.ErrNotFound) }
+func isDamagedOrMissing(err error) bool {
+	return errors.Is(err, ErrDamaged) || errors.Is(err, remote.ErrNotFound)
+}
 
 // inParallel calls f for the items, up to limit at a time, until one call fails.
 func inParallel[T any](ctx context.Context, limit int, items []T, f func(ctx context.Context, i int, item T) error) error {
@@ -190,7 +191,7 @@ func inParallel[T any](ctx context.Context, limit int, items []T, f func(ctx con
 
 type set[T comparable] map[T]bool
 
-// add reports whether v is new.
+// add inserts v, and reports whether it was not in the set before.
 func (s set[T]) add(v T) bool {
 	was := s[v]
 	s[v] = true

@@ -8,11 +8,10 @@ import (
 	"github.com/isonomia-mesh/isonomia/snapshotstore"
 )
 
-// fetchLanes is how many batches one Fetch reads and verifies at a time.
-const fetchLanes = 3
+const parallelFetchBatches = 3
 
-// Source provides the objects of a scope. It may be silent for long, so use it with FetchOptions.Patient. If a pack
-// fails, the stream ends with an error that names the pack.
+// Source returns a source of the objects in a scope. It may send nothing for a long time, so use it with FetchOptions.Patient. If a pack cannot be
+// read, the stream ends with an error that names the pack.
 func (r *Repository) Source(scope Scope) snapshotstore.Source {
 	return r.source(scope, func(error) {})
 }
@@ -26,8 +25,8 @@ func (r *Repository) source(scope Scope, failed func(error)) snapshotstore.Sourc
 	}}
 }
 
-// Send writes objects as a stream of frames. A failure of the remote goes through judge. If that returns nil, the
-// objects that could not be read are sent as missing.
+// Send writes the objects to w as a stream of frames. An error from the remote is passed to judge. If judge returns nil, the objects that could not
+// be read are reported as missing.
 func (r *Repository) Send(ctx context.Context, w io.Writer, scope Scope, ids []snapshotstore.ID, judge func(error) error) error {
 	return snapshotstore.WriteFrames(w, func(yield func(snapshotstore.Frame, error) bool) {
 		open, sent := true, set[snapshotstore.ID]{}
@@ -56,7 +55,7 @@ func (r *Repository) Send(ctx context.Context, w io.Writer, scope Scope, ids []s
 	})
 }
 
-// Sender is a source whose frames a function writes. The error of that function ends the stream.
+// Sender is a snapshotstore.Source whose stream of objects is written by a function. An error from that function ends the stream.
 type Sender struct {
 	Name string
 	Send func(ctx context.Context, w io.Writer, ids []snapshotstore.ID) error
@@ -73,26 +72,25 @@ func (s Sender) Objects(ctx context.Context, ids []snapshotstore.ID) (io.ReadClo
 		defer cancel()
 		in.CloseWithError(s.Send(ctx, in, ids))
 	}()
-	return stream{out, cancel}, nil
+	return cancelingReader{out, cancel}, nil
 }
 
-// stream ends the requests behind it when it is closed.
-type stream struct {
+type cancelingReader struct {
 	io.Reader
 	cancel context.CancelFunc
 }
 
-func (s stream) Close() error {
+func (s cancelingReader) Close() error {
 	s.cancel()
 	return nil
 }
 
-// Fetch copies a tree into a store that has its keys. It ends at the first failure, which has been retried already.
+// Fetch copies a file tree into a store that has its keys. It stops at the first failure, because the remote has already retried the request.
 func (r *Repository) Fetch(ctx context.Context, store *snapshotstore.Store, scope Scope, root snapshotstore.ID, opts snapshotstore.FetchOptions) error {
 	ctx, fail := context.WithCancelCause(ctx)
 	defer fail(nil)
 	opts.Patient, opts.Authenticated = true, true
-	err := store.Fetch(ctx, root, slices.Repeat([]snapshotstore.Source{r.source(scope, fail)}, fetchLanes), opts)
+	err := store.Fetch(ctx, root, slices.Repeat([]snapshotstore.Source{r.source(scope, fail)}, parallelFetchBatches), opts)
 	if err != nil && ctx.Err() != nil {
 		return context.Cause(ctx)
 	}

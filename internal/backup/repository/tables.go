@@ -13,40 +13,40 @@ import (
 )
 
 const (
-	// tablesMemory is the bytes of the entries, and as many of their hash table, that stay in memory.
-	tablesMemory    = 2 << 20
+	// tableCacheBytes is the memory used for caching pack entries. The hash table over the entries gets the same amount.
+	tableCacheBytes = 2 << 20
 	entriesPerBlock = 32
 )
 
-// tables has the entries of all known packs, mostly in temporary files. It is safe for concurrent use.
-type tables struct {
+// packTableStore holds the tables of contents of all known packs, mostly in temporary files. It is safe for concurrent use.
+type packTableStore struct {
 	mu      sync.Mutex
-	entries *paged.File // in blocks, each of which belongs to one table
-	hash    *paged.Hash // gives positions in entries
+	entries *paged.File // stored in blocks, each of which belongs to one pack
+	hash    *paged.Hash // maps object ids to positions in entries
 	blocks  []blockOwner
-	free    []uint32 // blocks
+	free    []uint32 // indexes of unused blocks
 }
 
-// table is the place of one pack's entries.
-type table struct {
-	in     *tables
+// storedTable says where one pack's entries are in a packTableStore.
+type storedTable struct {
+	in     *packTableStore
 	blocks []uint32
 	length int
 }
 
-// blockOwner says which entries a block has.
+// blockOwner names the pack table that a block belongs to, and the index of the block's first entry in that table.
 type blockOwner struct {
-	table *table
+	table *storedTable
 	first int
 }
 
-func newTables() *tables {
+func newPackTableStore() *packTableStore {
 	dir := bigtemp.Dir()
-	return &tables{entries: paged.NewFile(dir, tablesMemory), hash: paged.NewHash(dir, tablesMemory)}
+	return &packTableStore{entries: paged.NewFile(dir, tableCacheBytes), hash: paged.NewHash(dir, tableCacheBytes)}
 }
 
-// err reports that the disk has lost entries. Nothing may then be written or deleted because of what the tables say.
-func (t *tables) err() error {
+// err returns an error if the temporary files have lost entries. The tables must then not be used to decide what to write or delete.
+func (t *packTableStore) err() error {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	if err := cmp.Or(t.entries.Err(), t.hash.Err()); err != nil {
@@ -55,15 +55,15 @@ func (t *tables) err() error {
 	return nil
 }
 
-// store gives a pack its entries. They are removed when nothing refers to the pack any more.
-func (t *tables) store(p *pack, entries []entry) {
+// store saves a pack's entries. They are freed when the pack is garbage collected.
+func (t *packTableStore) store(p *pack, entries []packEntry) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	p.entries = &table{in: t, length: len(entries)}
+	p.entries = &storedTable{in: t, length: len(entries)}
 	var encoded [entrySize]byte
 	for i, e := range entries {
 		if i%entriesPerBlock == 0 {
-			p.entries.blocks = append(p.entries.blocks, t.blockFor(blockOwner{p.entries, i}))
+			p.entries.blocks = append(p.entries.blocks, t.allocateBlock(blockOwner{p.entries, i}))
 		}
 		copy(encoded[:], e.id[:])
 		binary.LittleEndian.PutUint32(encoded[idSize:], e.end)
@@ -74,7 +74,7 @@ func (t *tables) store(p *pack, entries []entry) {
 	runtime.AddCleanup(p, t.remove, p.entries)
 }
 
-func (t *tables) blockFor(owner blockOwner) uint32 {
+func (t *packTableStore) allocateBlock(owner blockOwner) uint32 {
 	if len(t.free) == 0 {
 		t.blocks = append(t.blocks, owner)
 		return uint32(len(t.blocks) - 1)
@@ -85,12 +85,12 @@ func (t *tables) blockFor(owner blockOwner) uint32 {
 	return block
 }
 
-func (t *tables) remove(x *table) {
+func (t *packTableStore) remove(x *storedTable) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	for i := range x.length {
 		position := x.position(i)
-		t.hash.Delete(paged.NewPair(paged.KeyOf(t.at(position).id), position))
+		t.hash.Delete(paged.NewPair(paged.KeyOf(t.entryAt(position).id), position))
 	}
 	for _, block := range x.blocks {
 		t.blocks[block] = blockOwner{}
@@ -98,50 +98,49 @@ func (t *tables) remove(x *table) {
 	t.free = append(t.free, x.blocks...)
 }
 
-func (x *table) position(i int) uint32 {
+func (x *storedTable) position(i int) uint32 {
 	return x.blocks[i/entriesPerBlock]*entriesPerBlock + uint32(i%entriesPerBlock)
 }
 
-func (t *tables) at(position uint32) entry {
+func (t *packTableStore) entryAt(position uint32) packEntry {
 	var encoded [entrySize]byte
 	t.entries.ReadAt(encoded[:], int64(position)*int64(entrySize))
-	return entry{tree.ID(encoded[:]), binary.LittleEndian.Uint32(encoded[idSize:])}
+	return packEntry{tree.ID(encoded[:]), binary.LittleEndian.Uint32(encoded[idSize:])}
 }
 
-// entry returns one of a pack's entries.
-func (p *pack) entry(i int) entry {
+func (p *pack) entry(i int) packEntry {
 	t := p.entries.in
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	defer runtime.KeepAlive(p)
-	return t.at(p.entries.position(i))
+	return t.entryAt(p.entries.position(i))
 }
 
-// find returns the entries with an ID in some packs.
-func (t *tables) find(id tree.ID, among map[*table]*pack) (found []location) {
+// find returns the locations of an object ID within the given packs.
+func (t *packTableStore) find(id tree.ID, among map[*storedTable]*pack) (found []objectLocation) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	for position := range t.hash.Positions(paged.KeyOf(id)) {
 		owner := t.blocks[position/entriesPerBlock]
-		if p := among[owner.table]; p != nil && t.at(position).id == id {
-			found = append(found, location{p, owner.first + int(position%entriesPerBlock)})
+		if p := among[owner.table]; p != nil && t.entryAt(position).id == id {
+			found = append(found, objectLocation{p, owner.first + int(position%entriesPerBlock)})
 		}
 	}
 	return found
 }
 
-// objectSet is a set of objects that need not fit into memory. If the disk loses a part of it, Err says so.
+// objectSet is a set of object keys that spills to temporary files. Err reports whether those files have lost entries.
 type objectSet struct{ *paged.Map }
 
 func newObjectSet() objectSet { return objectSet{paged.NewMap(bigtemp.Dir())} }
 
-// add reports whether k is new.
-func (s objectSet) add(k key) bool { return s.Add(k.flat(), paged.Value{}) }
+// add inserts k, and reports whether it was not in the set before.
+func (s objectSet) add(k objectKey) bool { return s.Add(k.mapKey(), paged.Value{}) }
 
-func (s objectSet) has(k key) bool { return s.Has(k.flat()) }
+func (s objectSet) has(k objectKey) bool { return s.Has(k.mapKey()) }
 
-// flat returns the ID with the kind mixed in. IDs are hashes, so that makes no two keys equal.
-func (k key) flat() paged.ID {
+// mapKey combines the ID and the kind into one ID. IDs are hashes, so this causes no collisions.
+func (k objectKey) mapKey() paged.ID {
 	k.id[0] ^= byte(k.kind)
 	return k.id
 }

@@ -12,88 +12,88 @@ import (
 	"github.com/isonomia-mesh/isonomia/snapshotstore"
 )
 
-// settleTries is how often Commit uploads again what has gone or was marked meanwhile.
-const settleTries = 3
+// maxReuploadRounds is how often Commit uploads data again whose packs were deleted or marked during the upload.
+const maxReuploadRounds = 3
 
-// Progress is how far an Upload is.
+// Progress reports how much of an Upload is done.
 type Progress struct {
-	Done, Total int64 // plain bytes of the trees added so far
-	Uploaded    int64 // bytes of the packs and the record that are on the remote
+	Done, Total int64 // uncompressed bytes of the trees added so far
+	Uploaded    int64 // bytes of packs and the backup record that were sent to the remote
 }
 
 // UploadOptions configure an Upload.
 type UploadOptions struct {
-	// Store is asked for objects first, and verifies what sources send, so it needs the keys. Nothing is added to it.
+	// Store is searched for objects first, and verifies what other sources send, so it needs the keys. Nothing is added to it.
 	Store *snapshotstore.Store
-	// Writer goes into the record.
+	// Writer identifies the cluster in the backup's record.
 	Writer string
 	// Progress is called often, by one goroutine at a time. Optional.
 	Progress func(Progress)
-	// Partial passes over the chunks that the sources no longer have. Such an Upload only saves a later one work.
+	// Partial skips chunks that the sources no longer have. Such an Upload is only useful to speed up a later, complete one.
 	Partial bool
 }
 
-// Upload is a backup in the making. Only Progress may be called beside its other methods. An Upload that is
-// interrupted needs no cleanup, and the next one uses its packs.
+// Upload is a backup in progress. Only Progress may be called concurrently with its other methods. An interrupted Upload needs no cleanup, and the
+// next one reuses its packs.
 type Upload struct {
 	r           *Repository
 	opts        UploadOptions
 	sequence    uint32
-	view        *view
+	view        *remoteView
 	trees       map[scopedRoot]*addedTree
 	done, total atomic.Int64
 
-	mu     sync.Mutex // guards what follows, and the closures, during Add
+	mu     sync.Mutex // during Add, guards the fields below and each tree's set of packs
 	packer *packer
-	packed map[Scope]*packedObjects // those that are newer than view
+	packed map[Scope]*packedObjects // objects packed since view was refreshed
 }
 
-// packedObjects are those that an Upload has put into packs. One that it forgets is only uploaded twice.
+// packedObjects records which objects an Upload has put into which pack. Losing an entry only causes a duplicate upload.
 type packedObjects struct {
-	objectSet // with positions in packs
+	objectSet // each object's value is an index into packs
 	packs     []*pack
 }
 
-func (o *packedObjects) note(k key, p *pack) {
+func (o *packedObjects) record(k objectKey, p *pack) {
 	if len(o.packs) == 0 || o.packs[len(o.packs)-1] != p {
 		o.packs = append(o.packs, p)
 	}
-	o.Add(k.flat(), paged.Value{uint64(len(o.packs) - 1)})
+	o.Add(k.mapKey(), paged.Value{uint64(len(o.packs) - 1)})
 }
 
-// packOf returns nil for an object that is in no pack. o may be nil.
-func (o *packedObjects) packOf(k key) *pack {
+// packOf returns the pack that contains an object, or nil if there is none. o may be nil.
+func (o *packedObjects) packOf(k objectKey) *pack {
 	if o == nil {
 		return nil
 	}
-	if position, has := o.Get(k.flat()); has {
+	if position, has := o.Get(k.mapKey()); has {
 		return o.packs[position[0]]
 	}
 	return nil
 }
 
-// closure is a set of packs that has all objects of a tree.
-type closure struct {
+// treePacks is a set of packs that together contain all objects of one file tree.
+type treePacks struct {
 	packs set[*pack]
 	bytes int64
 }
 
 type addedTree struct {
-	closure
-	upload func(context.Context) (closure, error)
+	treePacks
+	upload func(context.Context) (treePacks, error)
 }
 
-// unusable returns a pack of the closure that a new backup must not rely on, or nil.
-func (v *view) unusable(c closure) *pack {
+// findUnusablePack returns one of a tree's packs that a new backup must not rely on, or nil if all are usable.
+func (v *remoteView) findUnusablePack(c treePacks) *pack {
 	for p := range c.packs {
-		if v.condition(p) != usable {
+		if v.condition(p) != packUsable {
 			return p
 		}
 	}
 	return nil
 }
 
-// Begin starts a backup, after PublishKeys. ctx covers all of it. The caller must call Close.
+// Begin starts a backup; call PublishKeys first. ctx applies to the whole upload. The caller must call Close.
 func (r *Repository) Begin(ctx context.Context, opts UploadOptions) (*Upload, error) {
 	v, err := r.viewForWriting(ctx)
 	if err != nil {
@@ -101,21 +101,21 @@ func (r *Repository) Begin(ctx context.Context, opts UploadOptions) (*Upload, er
 	}
 	u := &Upload{r: r, opts: opts, sequence: 1, view: v, trees: map[scopedRoot]*addedTree{},
 		packer: r.newPacker(ctx, v), packed: map[Scope]*packedObjects{}}
-	if len(v.listed.backups) > 0 { // now, so that a writer that stalls does not overtake its successor
-		u.sequence = successor(v.listed.backups[0].Sequence)
+	if len(v.listed.backups) > 0 { // chosen at the start, so that a stalled writer's backup cannot sort after its successor's
+		u.sequence = saturatingIncrement(v.listed.backups[0].Sequence)
 	}
 	return u, nil
 }
 
-// Close ends the writes that are under way.
+// Close cancels the pack uploads that are still running.
 func (u *Upload) Close() { u.packer.close() }
 
-// Progress returns how far the Upload is.
+// Progress returns how much of the Upload is done.
 func (u *Upload) Progress() Progress {
 	return Progress{Done: u.done.Load(), Total: u.total.Load(), Uploaded: u.packer.uploaded.Load()}
 }
 
-func (u *Upload) advance(done, total int64) {
+func (u *Upload) addProgress(done, total int64) {
 	u.mu.Lock()
 	defer u.mu.Unlock()
 	u.total.Add(total)
@@ -125,22 +125,21 @@ func (u *Upload) advance(done, total int64) {
 	}
 }
 
-// Add uploads what the remote lacks of a tree. A tree that is whole on the remote needs no source and no key. Commit
-// may use the sources again. If the tree cannot be read, the Upload stays usable for others; if the remote fails, so
-// does Commit.
+// Add uploads the parts of a file tree that the remote lacks. A tree that is complete on the remote needs no source and no key. Commit may use the
+// sources again. If the tree cannot be read, other trees can still be added; if the remote fails, Commit fails too.
 func (u *Upload) Add(ctx context.Context, scope Scope, root snapshotstore.ID, sources []snapshotstore.Source) error {
-	return u.add(ctx, scopedRoot{scope, root}, func(ctx context.Context) (closure, error) {
+	return u.add(ctx, scopedRoot{scope, root}, func(ctx context.Context) (treePacks, error) {
 		return u.uploadTree(ctx, scope, root, sources)
 	})
 }
 
-func (u *Upload) add(ctx context.Context, at scopedRoot, upload func(context.Context) (closure, error)) (err error) {
+func (u *Upload) add(ctx context.Context, at scopedRoot, upload func(context.Context) (treePacks, error)) (err error) {
 	if u.trees[at] != nil {
 		return nil
 	}
 	c, known := (*u.r.committed.Load())[at]
-	if known && u.view.unusable(c) == nil {
-		u.advance(c.bytes, c.bytes)
+	if known && u.view.findUnusablePack(c) == nil {
+		u.addProgress(c.bytes, c.bytes)
 	} else if c, err = upload(ctx); err != nil {
 		return err
 	}
@@ -148,16 +147,16 @@ func (u *Upload) add(ctx context.Context, at scopedRoot, upload func(context.Con
 	return nil
 }
 
-// reuse reports whether an object needs no upload, and then adds its pack to c.
-func (u *Upload) reuse(c closure, scope Scope, k key) bool {
+// tryReuseObject reports whether an object is already in a usable pack. If so, it adds that pack to c.
+func (u *Upload) tryReuseObject(c treePacks, scope Scope, k objectKey) bool {
 	u.mu.Lock()
 	defer u.mu.Unlock()
 	return u.reuseLocked(c, scope, k)
 }
 
-func (u *Upload) reuseLocked(c closure, scope Scope, k key) bool {
-	p, condition := u.view.best(scope, k)
-	if condition != usable {
+func (u *Upload) reuseLocked(c treePacks, scope Scope, k objectKey) bool {
+	p, condition := u.view.bestCopy(scope, k)
+	if condition != packUsable {
 		p = u.packed[scope].packOf(k)
 	}
 	if p != nil {
@@ -166,35 +165,34 @@ func (u *Upload) reuseLocked(c closure, scope Scope, k key) bool {
 	return p != nil
 }
 
-// store packs those objects that the remote lacks, side by side, and adds the packs of all to c.
-func (u *Upload) store(ctx context.Context, c closure, scope Scope, objects ...object) error {
+// store puts the objects that the remote lacks next to each other into packs, and adds the packs of all the objects to c.
+func (u *Upload) store(ctx context.Context, c treePacks, scope Scope, objects ...object) error {
 	u.mu.Lock()
 	defer u.mu.Unlock()
 	if u.packed[scope] == nil {
 		u.packed[scope] = &packedObjects{objectSet: newObjectSet()}
 	}
 	for _, o := range objects {
-		if u.reuseLocked(c, scope, o.key) {
+		if u.reuseLocked(c, scope, o.objectKey) {
 			continue
 		}
 		p, err := u.packer.add(ctx, scope, o, u.r.opts.Now())
 		if err != nil {
 			return err
 		}
-		u.packed[scope].note(o.key, p)
+		u.packed[scope].record(o.objectKey, p)
 		c.packs[p] = true
 	}
 	return nil
 }
 
-// Commit writes the record, and ends the Upload. Each root must have been added. After an error the backup may exist
-// nevertheless.
+// Commit writes the backup's record, and ends the Upload. Each root must have been added. The backup may exist even if Commit returns an error.
 func (u *Upload) Commit(ctx context.Context, items []Item) (Backup, error) {
 	return u.commit(ctx, items, false)
 }
 
-// CommitMinor is Commit for a backup that only adds new data to the one before. To save requests, it leaves its index to
-// a later backup, and does not read its record back.
+// CommitMinor is like Commit, for a backup that only adds a little data to the previous one. To save requests, it leaves writing the index to a later
+// backup, and does not read its record back.
 func (u *Upload) CommitMinor(ctx context.Context, items []Item) (Backup, error) {
 	return u.commit(ctx, items, true)
 }
@@ -206,35 +204,35 @@ func (u *Upload) commit(ctx context.Context, items []Item, minor bool) (Backup, 
 			return Backup{}, fmt.Errorf("the backup is incomplete, because some of its data was not uploaded (object %s of %q)", at.root, at.scope)
 		}
 	}
-	if err := u.settle(ctx, roots); err != nil {
+	if err := u.ensureTreesStored(ctx, roots); err != nil {
 		return Backup{}, err
 	}
-	b, err := u.putRecord(ctx, items, minor && len(u.view.unindexed) < indexEvery)
+	b, err := u.putRecord(ctx, items, minor && len(u.view.unindexed) < packsPerIndex)
 	if err != nil {
 		return Backup{}, err
 	}
-	// Prune marks, and later reads the records. So either it sees this record, or this sees its marks.
-	if err := u.settle(ctx, roots); err != nil {
+	// Prune writes its marks before it reads the records. So either Prune sees this record, or the check below sees Prune's marks.
+	if err := u.ensureTreesStored(ctx, roots); err != nil {
 		return Backup{}, err
 	}
 	if !slices.Contains(u.view.listed.backups, b.BackupRef) {
 		return Backup{}, fmt.Errorf("%w: the listing lacks %s, which was just written", ErrListing, b.name())
 	}
-	committed := map[scopedRoot]closure{}
+	committed := map[scopedRoot]treePacks{}
 	for _, at := range roots {
-		committed[at] = u.trees[at].closure
+		committed[at] = u.trees[at].treePacks
 	}
 	u.r.committed.Store(&committed)
-	u.advance(0, 0)
+	u.addProgress(0, 0)
 	if u.r.opts.Lock == 0 {
 		replaced := u.view.replaced
-		_ = u.r.deleteIndexes(ctx, u.view, replaced[:min(len(replaced), 4*mergeCount)]) // else Prune does
+		_ = u.r.deleteIndexes(ctx, u.view, replaced[:min(len(replaced), 4*minMergeCount)]) // if this fails, Prune deletes them
 	}
 	return b, nil
 }
 
-// settle returns once a new listing has shown all objects of the trees in packs without marks.
-func (u *Upload) settle(ctx context.Context, roots []scopedRoot) error {
+// ensureTreesStored flushes the packs, and uploads data again until a fresh listing shows all objects of the trees in unmarked packs.
+func (u *Upload) ensureTreesStored(ctx context.Context, roots []scopedRoot) error {
 	for try, settled := 0, false; !settled; try++ {
 		written, err := u.packer.flush(ctx)
 		if err != nil {
@@ -252,18 +250,18 @@ func (u *Upload) settle(ctx context.Context, roots []scopedRoot) error {
 				continue
 			}
 			t := u.trees[at]
-			p := v.unusable(t.closure)
+			p := v.findUnusablePack(t.treePacks)
 			if p == nil {
 				continue
 			}
-			if settled = false; try == settleTries {
+			if settled = false; try == maxReuploadRounds {
 				return fmt.Errorf("uploaded objects keep disappearing from the backup remote: after several attempts, %s is still missing, changed or marked for deletion", p.name())
 			}
 			again, err := t.upload(ctx)
 			if err != nil {
 				return fmt.Errorf("replace %s: %w", p.name(), err)
 			}
-			t.closure = again
+			t.treePacks = again
 		}
 	}
 	return nil
@@ -275,7 +273,7 @@ func (u *Upload) putRecord(ctx context.Context, items []Item, minor bool) (Backu
 	if err != nil {
 		return Backup{}, err
 	}
-	b.ID = digestOf(sealed).String()[:idDigits]
+	b.ID = digestOf(sealed).String()[:backupIDDigits]
 	if minor {
 		err = u.r.remote.Put(ctx, b.name(), sealed)
 	} else if err = u.putIndexFor(ctx, b.BackupRef); err == nil {
@@ -288,9 +286,9 @@ func (u *Upload) putRecord(ctx context.Context, items []Item, minor bool) (Backu
 	return b, nil
 }
 
-// putIndexFor merges old indexes in proportion to what was uploaded.
+// putIndexFor writes the index for a new backup. The more data was uploaded, the more old indexes it merges into the new one.
 func (u *Upload) putIndexFor(ctx context.Context, ref BackupRef) error {
-	x := u.view.nextIndex(u.view.smallIndexes(int(min(max(mergeBudget, u.packer.uploaded.Load()/4), indexTarget))))
+	x := u.view.nextIndex(u.view.smallIndexes(int(min(max(indexMergeBudget, u.packer.uploaded.Load()/4), maxIndexWeight))))
 	x.backups = append(x.backups, ref)
 	return u.r.putIndex(ctx, u.view, x)
 }

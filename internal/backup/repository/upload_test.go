@@ -111,8 +111,8 @@ func TestUploadResumes(t *testing.T) {
 
 func TestPacksFollowTheUplink(t *testing.T) {
 	t.Parallel()
-	for took, want := range map[time.Duration]int64{0: maxPack, time.Second: maxPack, 5 * time.Second: 2 << 20, time.Hour: minPack} {
-		if got := packTarget(1<<20, took); got != want {
+	for took, want := range map[time.Duration]int64{0: maxPackBytes, time.Second: maxPackBytes, 5 * time.Second: 2 << 20, time.Hour: minPackBytes} {
+		if got := nextPackSize(1<<20, took); got != want {
 			t.Errorf("1 MiB in %v: %d, want %d", took, got, want)
 		}
 	}
@@ -179,7 +179,7 @@ func TestAMonthOfRecords_Long(t *testing.T) {
 		s.pass(5 * time.Minute)
 		b.Sequence, b.Time = b.Sequence+1, s.now()
 		sealed := must(s.r.keys.seal(backupEnvelope, nil, b.document()))
-		b.ID = digestOf(sealed).String()[:idDigits]
+		b.ID = digestOf(sealed).String()[:backupIDDigits]
 		s.Put(t.Context(), b.name(), sealed)
 	}
 	s.pruneDaily(1)

@@ -11,10 +11,10 @@ import (
 	"github.com/isonomia-mesh/isonomia/snapshotstore/tree"
 )
 
-// users says which backups have a root, for each scope.
-type users map[Scope]map[tree.ID][]*BackupRef
+// backupsByRoot maps each scope and tree root to the backups that contain that tree.
+type backupsByRoot map[Scope]map[tree.ID][]*BackupRef
 
-func (all users) add(user *BackupRef, items []Item) {
+func (all backupsByRoot) add(user *BackupRef, items []Item) {
 	for _, at := range rootsOf(items) {
 		if all[at.scope] == nil {
 			all[at.scope] = map[tree.ID][]*BackupRef{}
@@ -23,9 +23,9 @@ func (all users) add(user *BackupRef, items []Item) {
 	}
 }
 
-// readUsers reads records, and returns the errors of those that are unreadable apart.
-func (r *Repository) readUsers(ctx context.Context, refs []BackupRef) (all users, unreadable map[BackupRef]error, err error) {
-	all, unreadable = users{}, map[BackupRef]error{}
+// readBackupRoots reads backup records and collects their tree roots. The errors of unreadable records are returned separately.
+func (r *Repository) readBackupRoots(ctx context.Context, refs []BackupRef) (all backupsByRoot, unreadable map[BackupRef]error, err error) {
+	all, unreadable = backupsByRoot{}, map[BackupRef]error{}
 	var mu sync.Mutex
 	err = inParallel(ctx, parallelRequests, refs, func(ctx context.Context, _ int, ref BackupRef) error {
 		b, err := r.Backup(ctx, ref)
@@ -41,35 +41,35 @@ func (r *Repository) readUsers(ctx context.Context, refs []BackupRef) (all users
 	return all, unreadable, err
 }
 
-// usage is what some backups need of a scope.
-type usage struct {
+// scopeUsage describes which objects of a scope a set of backups needs, and which of those are lost.
+type scopeUsage struct {
 	live   objectSet
-	lost   map[key]error // live, but without a readable copy
+	lost   map[objectKey]error // needed objects without a readable copy
 	broken set[BackupRef]
-	// blind is the time of the newest backup that has lost a node. What else that backup needs is unknown.
+	// blind is the time of the newest backup that has lost a tree node. It is unknown which other objects that backup needs.
 	blind time.Time
 }
 
-// findUsage reads the nodes of trees level by level, and those chunks whose packs are in doubt.
-func (r *Repository) findUsage(ctx context.Context, v *view, scope Scope, roots map[tree.ID][]*BackupRef) (*usage, error) {
-	u := &usage{live: newObjectSet(), lost: map[key]error{}, broken: set[BackupRef]{}}
-	parents := map[key][]key{} // of all that is read
-	var next []key
+// findUsage walks the trees level by level to find all needed objects. It reads a chunk only if its pack is damaged or missing.
+func (r *Repository) findUsage(ctx context.Context, v *remoteView, scope Scope, roots map[tree.ID][]*BackupRef) (*scopeUsage, error) {
+	u := &scopeUsage{live: newObjectSet(), lost: map[objectKey]error{}, broken: set[BackupRef]{}}
+	parents := map[objectKey][]objectKey{} // the parents of each object that is read
+	var next []objectKey
 	for root := range roots {
-		k := key{nodeKind, root}
+		k := objectKey{nodeKind, root}
 		u.live.add(k)
 		next = append(next, k)
 		parents[k] = nil
 	}
 	visit := func(o object) error {
 		for _, ref := range o.refs {
-			if u.live.add(ref.key) {
-				if _, condition := v.best(scope, ref.key); ref.kind == nodeKind || condition >= damaged {
-					next, parents[ref.key] = append(next, ref.key), nil
+			if u.live.add(ref.objectKey) {
+				if _, condition := v.bestCopy(scope, ref.objectKey); ref.kind == nodeKind || condition >= packDamaged {
+					next, parents[ref.objectKey] = append(next, ref.objectKey), nil
 				}
 			}
-			if others, read := parents[ref.key]; read {
-				parents[ref.key] = append(others, o.key)
+			if others, read := parents[ref.objectKey]; read {
+				parents[ref.objectKey] = append(others, o.objectKey)
 			}
 		}
 		return nil
@@ -77,24 +77,24 @@ func (r *Repository) findUsage(ctx context.Context, v *view, scope Scope, roots 
 	for len(next) > 0 {
 		level := next
 		next = nil
-		lost, err := r.read(ctx, v, scope, level, visit)
+		lost, err := r.readObjects(ctx, v, scope, level, visit)
 		if err != nil {
 			return nil, err
 		}
 		maps.Copy(u.lost, lost)
 	}
-	u.blame(chunkKind, parents, roots)
-	u.blind = u.blame(nodeKind, parents, roots)
+	u.markBrokenBackups(chunkKind, parents, roots)
+	u.blind = u.markBrokenBackups(nodeKind, parents, roots)
 	return u, u.err(v)
 }
 
-// err reports that the disk has lost a part of what the usage rests on.
-func (u *usage) err(v *view) error { return cmp.Or(u.live.Err(), v.lostTables()) }
+// err returns an error if the local temporary files behind the usage have lost data.
+func (u *scopeUsage) err(v *remoteView) error { return cmp.Or(u.live.Err(), v.tableStoreErr()) }
 
-// blame notes the backups that have lost objects of a kind, and returns the time of the newest.
-func (u *usage) blame(kind objectKind, parents map[key][]key, roots map[tree.ID][]*BackupRef) (newest time.Time) {
-	queue := slices.DeleteFunc(slices.Collect(maps.Keys(u.lost)), func(k key) bool { return k.kind != kind })
-	for seen := (set[key]{}); len(queue) > 0; queue = queue[1:] {
+// markBrokenBackups marks the backups that need a lost object of the given kind as broken, and returns the time of the newest.
+func (u *scopeUsage) markBrokenBackups(kind objectKind, parents map[objectKey][]objectKey, roots map[tree.ID][]*BackupRef) (newest time.Time) {
+	queue := slices.DeleteFunc(slices.Collect(maps.Keys(u.lost)), func(k objectKey) bool { return k.kind != kind })
+	for seen := (set[objectKey]{}); len(queue) > 0; queue = queue[1:] {
 		k := queue[0]
 		if !seen.add(k) {
 			continue

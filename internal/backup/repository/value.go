@@ -10,55 +10,55 @@ import (
 	"github.com/isonomia-mesh/isonomia/snapshotstore/tree"
 )
 
-// A value changes in a few scattered places between two backups, so its chunks are much smaller than those of files.
-// Readers do not depend on where they are cut.
+// A value is a byte string, such as the cluster's State. It changes in a few scattered places between two backups, so its chunks are much smaller
+// than those of files. Readers do not depend on the chunk boundaries.
 const (
-	minValueChunk = 2 << 10
-	maxValueChunk = 16 << 10
-	valueCutBits  = 11
-	valueFanOut   = 32 // on average
+	minValueChunkBytes = 2 << 10
+	maxValueChunkBytes = 16 << 10
+	chunkBoundaryBits  = 11
+	valueFanOut        = 32 // average number of children per tree node
 
 	maxValue      = 1 << 30
 	maxValueDepth = 32
 )
 
-// cutValue returns the length of the first chunk of data, by a gear hash of the last 64 bytes.
-func cutValue(data []byte) int {
-	data = data[:min(len(data), maxValueChunk)]
+// nextChunkLength returns the length of the first chunk of data. It finds the boundary with a gear hash of the last 64 bytes.
+func nextChunkLength(data []byte) int {
+	data = data[:min(len(data), maxValueChunkBytes)]
 	var hash uint64
 	for i, c := range data {
 		gear := (uint64(c) + 1) * 0x9e3779b97f4a7c15
 		hash = hash<<1 + (gear^gear>>32)*0xbf58476d1ce4e5b9
-		if i >= minValueChunk && hash>>(64-valueCutBits) == 0 {
+		if i >= minValueChunkBytes && hash>>(64-chunkBoundaryBits) == 0 {
 			return i + 1
 		}
 	}
 	return len(data)
 }
 
-func valueKey(kind objectKind, content []byte) key {
-	k := key{kind: kind}
+func valueKey(kind objectKind, content []byte) objectKey {
+	k := objectKey{kind: kind}
 	blake3.DeriveKey(fmt.Sprintf("isonomia remote 1 value %d", kind), content, k.id[:])
 	return k
 }
 
-// splitValue returns the objects of a value, the root last. The chunks are not compressed yet.
+// splitValue splits a byte string into chunks and tree nodes, with the root last. The chunks are not compressed yet.
 func splitValue(data []byte) (objects []object) {
-	var level []reference
+	var level []childReference
 	for len(data) > 0 {
-		n := cutValue(data)
-		chunk := object{key: valueKey(chunkKind, data[:n]), stored: data[:n]}
-		objects, level, data = append(objects, chunk), append(level, reference{chunk.key, int64(n)}), data[n:]
+		n := nextChunkLength(data)
+		chunk := object{objectKey: valueKey(chunkKind, data[:n]), stored: data[:n]}
+		objects, level, data = append(objects, chunk), append(level, childReference{chunk.objectKey, int64(n)}), data[n:]
 	}
 	for {
-		var above []reference
+		var above []childReference
 		for len(level) > 0 || above == nil {
 			n := min(2, len(level))
 			for n < min(len(level), 4*valueFanOut) && level[n-1].id[0]%valueFanOut != 0 {
 				n++
 			}
-			node := object{key: valueKey(nodeKind, appendNode(nil, level[:n], nil)), refs: level[:n]}
-			objects, above, level = append(objects, node), append(above, reference{node.key, bytesOf(node.refs)}), level[n:]
+			node := object{objectKey: valueKey(nodeKind, appendNode(nil, level[:n], nil)), refs: level[:n]}
+			objects, above, level = append(objects, node), append(above, childReference{node.objectKey, totalReferencedBytes(node.refs)}), level[n:]
 		}
 		if level = above; len(level) == 1 {
 			return objects
@@ -66,76 +66,76 @@ func splitValue(data []byte) (objects []object) {
 	}
 }
 
-// AddBytes uploads a value, and returns its root. To deduplicate well it should be uncompressed, and in a deterministic
-// encoding. data must not change before Commit.
+// AddBytes uploads a byte string, and returns the id of its root. To deduplicate well, data should be uncompressed and deterministically encoded. It
+// must not change before Commit.
 func (u *Upload) AddBytes(ctx context.Context, scope Scope, data []byte) (snapshotstore.ID, error) {
 	if len(data) > maxValue {
 		return tree.ID{}, fmt.Errorf("the part %q of the backup is too large: it has %d bytes, and the limit is %d", scope, len(data), maxValue)
 	}
 	objects := splitValue(data)
 	root := objects[len(objects)-1].id
-	return root, u.add(ctx, scopedRoot{scope, root}, func(ctx context.Context) (closure, error) {
-		c := closure{set[*pack]{}, int64(len(data))}
+	return root, u.add(ctx, scopedRoot{scope, root}, func(ctx context.Context) (treePacks, error) {
+		c := treePacks{set[*pack]{}, int64(len(data))}
 		for _, o := range objects {
-			if u.reuse(c, scope, o.key) {
+			if u.tryReuseObject(c, scope, o.objectKey) {
 				continue
 			}
 			if o.kind == chunkKind {
 				o.stored = compressor().EncodeAll(o.stored, nil)
 			}
 			if err := u.store(ctx, c, scope, o); err != nil {
-				return closure{}, err
+				return treePacks{}, err
 			}
 		}
-		u.advance(c.bytes, c.bytes)
+		u.addProgress(c.bytes, c.bytes)
 		return c, nil
 	})
 }
 
-// Bytes returns a value that AddBytes has stored.
+// Bytes downloads a byte string that AddBytes has stored.
 func (r *Repository) Bytes(ctx context.Context, scope Scope, root snapshotstore.ID) ([]byte, error) {
-	level := []reference{{key: key{nodeKind, root}}}
+	level := []childReference{{objectKey: objectKey{nodeKind, root}}}
 	for range maxValueDepth {
 		if len(level) == 0 || level[0].kind == chunkKind {
 			return r.readValueChunks(ctx, scope, level)
 		}
-		children := map[key][]reference{}
+		children := map[objectKey][]childReference{}
 		err := r.readAll(ctx, scope, level, func(o object) error {
-			if children[o.key] = o.refs; valueKey(nodeKind, appendNode(nil, o.refs, nil)) != o.key {
-				return errValue(o.id)
+			if children[o.objectKey] = o.refs; valueKey(nodeKind, appendNode(nil, o.refs, nil)) != o.objectKey {
+				return undecodableValueError(o.id)
 			}
 			return nil
 		})
 		if err != nil {
 			return nil, err
 		}
-		var below []reference
+		var below []childReference
 		for _, ref := range level {
-			if below = append(below, children[ref.key]...); len(below) > maxValue/minValueChunk {
-				return nil, errValue(root)
+			if below = append(below, children[ref.objectKey]...); len(below) > maxValue/minValueChunkBytes {
+				return nil, undecodableValueError(root)
 			}
 		}
 		level = below
 	}
-	return nil, errValue(root)
+	return nil, undecodableValueError(root)
 }
 
-func (r *Repository) readValueChunks(ctx context.Context, scope Scope, chunks []reference) ([]byte, error) {
+func (r *Repository) readValueChunks(ctx context.Context, scope Scope, chunks []childReference) ([]byte, error) {
 	var size int64
-	offsets := map[reference][]int64{}
+	offsets := map[childReference][]int64{}
 	for _, ref := range chunks {
 		offsets[ref] = append(offsets[ref], size)
 		if size += ref.bytes; size > maxValue {
-			return nil, errValue(ref.id)
+			return nil, undecodableValueError(ref.id)
 		}
 	}
 	value := make([]byte, size)
 	err := r.readAll(ctx, scope, chunks, func(o object) error {
 		plain, err := decompressor().DecodeAll(o.stored, nil)
 		if err != nil {
-			return errValue(o.id)
+			return undecodableValueError(o.id)
 		}
-		found := reference{valueKey(chunkKind, plain), int64(len(plain))}
+		found := childReference{valueKey(chunkKind, plain), int64(len(plain))}
 		for _, offset := range offsets[found] {
 			copy(value[offset:], plain)
 		}
@@ -146,12 +146,12 @@ func (r *Repository) readValueChunks(ctx context.Context, scope Scope, chunks []
 		return nil, err
 	}
 	for unfilled := range offsets {
-		return nil, errValue(unfilled.id)
+		return nil, undecodableValueError(unfilled.id)
 	}
 	return value, nil
 }
 
-func (r *Repository) readAll(ctx context.Context, scope Scope, refs []reference, use func(object) error) error {
+func (r *Repository) readAll(ctx context.Context, scope Scope, refs []childReference, use func(object) error) error {
 	ids := make([]tree.ID, len(refs))
 	for i, ref := range refs {
 		ids[i] = ref.id
@@ -163,6 +163,6 @@ func (r *Repository) readAll(ctx context.Context, scope Scope, refs []reference,
 	return err
 }
 
-func errValue(id tree.ID) error {
+func undecodableValueError(id tree.ID) error {
 	return fmt.Errorf("object %s: %w: this part of the backup cannot be decoded (it is not a valid chunk or list of chunks)", id, ErrDamaged)
 }

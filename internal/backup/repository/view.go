@@ -10,61 +10,60 @@ import (
 	"sync"
 )
 
-// toleratedFailures is how many reads of one refresh may fail at the remote. More mean that the remote is at fault, and
-// not a sector below one file.
-const toleratedFailures = 2
+// maxRefreshReadFailures is how many reads may fail during one refresh. More mean that the whole remote is failing, not one file's disk sector.
+const maxRefreshReadFailures = 2
 
-// view is one listing of the whole remote, with the contents of its packs. It never changes.
-type view struct {
-	listed     *listing
+// remoteView is an immutable picture of the whole remote: one listing, plus the contents of each pack.
+type remoteView struct {
+	listed     *remoteListing
 	indexes    []*index
-	replaced   []indexRef       // listed, but a newer index stands for them
-	packs      map[digest]*pack // also those that are only in an index
+	replaced   []indexRef       // indexes that still exist, but were replaced by a newer one
+	packs      map[digest]*pack // includes packs that an index names but the listing lacks
 	unindexed  []*pack
 	suspects   set[digest]
-	unreadable map[string]error // indexes and packs, by name
-	catalogs   map[Scope]*catalog
-	tables     *tables // the entries of the packs. Later views share them
+	unreadable map[string]error // errors of unreadable indexes and packs, by name
+	catalogs   map[Scope]*packCatalog
+	tables     *packTableStore // the packs' entries, shared with later views
 }
 
-// condition orders the copies of an object, the best first.
-type condition int
+// packCondition says how reliable a pack is. Lower values are better.
+type packCondition int
 
 const (
-	usable  condition = iota // new backups may rely on it
-	retired                  // marked, but believed intact
-	damaged
-	missing
+	packUsable       packCondition = iota // new backups may rely on the pack
+	packMarkedUnused                      // marked as unused, but believed intact
+	packDamaged
+	packMissing
 )
 
-func (v *view) condition(p *pack) condition {
+func (v *remoteView) condition(p *pack) packCondition {
 	switch size, listed := v.listed.packs[p.digest]; {
 	case !listed:
-		return missing
-	case size != int64(p.size) || v.suspects[p.digest] || v.listed.marked(p.digest, markDamaged):
-		return damaged
+		return packMissing
+	case size != int64(p.size) || v.suspects[p.digest] || v.listed.hasMark(p.digest, markDamaged):
+		return packDamaged
 	case len(v.listed.marks[p.digest]) > 0:
-		return retired
+		return packMarkedUnused
 	}
-	return usable
+	return packUsable
 }
 
-// refresh lists the remote, and reads what is new on it. written are packs whose tables need no reading.
-func (r *Repository) refresh(ctx context.Context, written ...*pack) (*view, error) {
+// refresh lists the remote, and reads the indexes and pack tables that are new. The tables of the packs in written are already known.
+func (r *Repository) refresh(ctx context.Context, written ...*pack) (*remoteView, error) {
 	if err := r.refreshing.Acquire(ctx, 1); err != nil {
 		return nil, err
 	}
 	defer r.refreshing.Release(1)
-	listed, err := list(ctx, r.remote, "")
+	listed, err := listRemote(ctx, r.remote, "")
 	if err != nil {
 		return nil, err
 	}
 	old := r.view.Load()
 	if old == nil || old.tables.err() != nil {
-		old = &view{tables: newTables()}
+		old = &remoteView{tables: newPackTableStore()}
 	}
-	l := &loader{r: r, old: old, known: map[digest]*pack{},
-		view: &view{listed: listed, packs: map[digest]*pack{}, unreadable: map[string]error{}, tables: old.tables}}
+	l := &viewLoader{r: r, old: old, known: map[digest]*pack{},
+		remoteView: &remoteView{listed: listed, packs: map[digest]*pack{}, unreadable: map[string]error{}, tables: old.tables}}
 	for _, p := range written {
 		if p.entries.in == l.tables {
 			l.known[p.digest] = p
@@ -79,39 +78,38 @@ func (r *Repository) refresh(ctx context.Context, written ...*pack) (*view, erro
 	}
 	l.catalogs = catalogsOf(l.packs)
 	l.suspects = r.markSuspects(ctx, listed)
-	r.view.Store(l.view)
-	return l.view, nil
+	r.view.Store(l.remoteView)
+	return l.remoteView, nil
 }
 
-// loader makes a view.
-type loader struct {
+type viewLoader struct {
 	r     *Repository
-	old   *view
+	old   *remoteView
 	known map[digest]*pack
 
-	mu sync.Mutex // guards what follows during parallel reads
-	*view
+	mu sync.Mutex // guards the fields below during parallel reads
+	*remoteView
 	failures int
 }
 
-// note records the outcome of reading an object. It returns an error only if the refresh must end.
-func (l *loader) note(ctx context.Context, name string, err error) error {
-	if err = naming(name, err); err == nil {
+// recordReadResult records whether reading an object failed. It returns an error only if the refresh must stop.
+func (l *viewLoader) recordReadResult(ctx context.Context, name string, err error) error {
+	if err = withObjectName(name, err); err == nil {
 		return nil
 	}
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	l.unreadable[name] = err
 	if !isUnreadable(err) {
-		if l.failures++; l.failures > toleratedFailures || ctx.Err() != nil {
+		if l.failures++; l.failures > maxRefreshReadFailures || ctx.Err() != nil {
 			return err
 		}
 	}
 	return nil
 }
 
-// loadIndexes goes from the newest to the oldest, so that it reads few of the replaced indexes that a lock preserves.
-func (l *loader) loadIndexes(ctx context.Context) error {
+// loadIndexes reads the indexes newest first, so that it can skip most replaced indexes, which object locks may preserve.
+func (l *viewLoader) loadIndexes(ctx context.Context) error {
 	cached, replaced := map[indexRef]*index{}, set[digest]{}
 	for _, x := range l.old.indexes {
 		cached[x.indexRef] = x
@@ -149,16 +147,16 @@ func (l *loader) loadIndexes(ctx context.Context) error {
 	return nil
 }
 
-// readIndexes enters nil for an index that cannot be read.
-func (l *loader) readIndexes(ctx context.Context, refs []indexRef, into map[indexRef]*index) error {
+// readIndexes reads indexes in parallel into the given map. An unreadable index gets a nil entry.
+func (l *viewLoader) readIndexes(ctx context.Context, refs []indexRef, into map[indexRef]*index) error {
 	read := make([]*index, len(refs))
 	err := inParallel(ctx, parallelRequests, refs, func(ctx context.Context, i int, ref indexRef) error {
 		var doc indexDocument
 		err := l.r.getDocument(ctx, ref.name(), indexEnvelope, &doc)
 		if err == nil {
-			read[i], err = doc.index(ref, l.known, l.tables)
+			read[i], err = doc.toIndex(ref, l.known, l.tables)
 		}
-		return l.note(ctx, ref.name(), err)
+		return l.recordReadResult(ctx, ref.name(), err)
 	})
 	for i, ref := range refs {
 		into[ref] = read[i]
@@ -166,8 +164,8 @@ func (l *loader) readIndexes(ctx context.Context, refs []indexRef, into map[inde
 	return err
 }
 
-// loadUnindexed finds the packs of interrupted uploads, and those whose index is lost.
-func (l *loader) loadUnindexed(ctx context.Context) error {
+// loadUnindexed reads the tables of packs that no index lists, because their upload was interrupted or their index is lost.
+func (l *viewLoader) loadUnindexed(ctx context.Context) error {
 	var digests []digest
 	for d := range l.listed.packs {
 		if l.packs[d] == nil {
@@ -182,7 +180,7 @@ func (l *loader) loadUnindexed(ctx context.Context) error {
 		if read[i], err = l.r.readTable(ctx, d, l.listed.packs[d], l.tables); errors.Is(err, ErrDamaged) {
 			l.r.suspects.Store(d, true)
 		}
-		return l.note(ctx, packName(d), err)
+		return l.recordReadResult(ctx, packName(d), err)
 	})
 	for _, p := range read {
 		if p != nil {
@@ -192,25 +190,25 @@ func (l *loader) loadUnindexed(ctx context.Context) error {
 	return err
 }
 
-// markSuspects tells all writers of the packs that failed a read although they are listed, and returns those.
-func (r *Repository) markSuspects(ctx context.Context, l *listing) set[digest] {
+// markSuspects uploads a "damaged" mark for each listed pack that failed a read, so that all writers avoid it. It returns those packs.
+func (r *Repository) markSuspects(ctx context.Context, l *remoteListing) set[digest] {
 	found, writable := set[digest]{}, !r.opts.ReadOnly
 	for suspect := range r.suspects.Range {
 		d := suspect.(digest)
-		if !l.hasPack(d) || l.marked(d, markDamaged) {
+		if !l.hasPack(d) || l.hasMark(d, markDamaged) {
 			r.suspects.Delete(d)
 			continue
 		}
 		found[d] = true
-		writable = writable && r.putMark(ctx, d, markDamaged) == nil // else the next refresh tries again
+		writable = writable && r.putMark(ctx, d, markDamaged) == nil // after a failure, the next refresh tries again
 	}
 	return found
 }
 
-// hasNewSuspects reports whether a read has failed on a pack that the view holds to be usable.
-func (r *Repository) hasNewSuspects(v *view) bool {
+// hasNewSuspects reports whether a read has failed on a pack that the view considers usable.
+func (r *Repository) hasNewSuspects(v *remoteView) bool {
 	for suspect := range r.suspects.Range {
-		if p := v.packs[suspect.(digest)]; p != nil && v.condition(p) == usable {
+		if p := v.packs[suspect.(digest)]; p != nil && v.condition(p) == packUsable {
 			return true
 		}
 	}
@@ -218,12 +216,11 @@ func (r *Repository) hasNewSuspects(v *view) bool {
 }
 
 func (r *Repository) putMark(ctx context.Context, d digest, reason markReason) error {
-	return r.remote.Put(ctx, mark{d, r.opts.Now(), reason}.name(), []byte{'\n'})
+	return r.remote.Put(ctx, packMark{d, r.opts.Now(), reason}.name(), []byte{'\n'})
 }
 
-// incomplete returns an error if the view may lack something only because a request went wrong. No backup may be judged
-// by such a view.
-func (v *view) incomplete() error {
+// checkComplete returns an error if a failed request may have left the view incomplete. Such a view must not be used to declare a backup broken.
+func (v *remoteView) checkComplete() error {
 	if len(v.listed.versions) == 0 && len(v.listed.backups) > 0 {
 		return fmt.Errorf("%w: it lacks %s", ErrListing, versionDir)
 	}
@@ -235,8 +232,8 @@ func (v *view) incomplete() error {
 	return nil
 }
 
-// unknownPack returns the error of a pack whose contents are unknown, if there is one.
-func (v *view) unknownPack() error {
+// unreadablePackError returns the error of a pack whose table of contents could not be read, or nil if there is no such pack.
+func (v *remoteView) unreadablePackError() error {
 	for _, name := range slices.Sorted(maps.Keys(v.unreadable)) {
 		if strings.HasPrefix(name, packsDir) {
 			return v.unreadable[name]
@@ -245,8 +242,8 @@ func (v *view) unknownPack() error {
 	return nil
 }
 
-// lostTables is tables.err. The zero view has none to lose.
-func (v *view) lostTables() error {
+// tableStoreErr returns the error of the view's pack table store, or nil for the zero view, which has no store.
+func (v *remoteView) tableStoreErr() error {
 	if v.tables == nil {
 		return nil
 	}

@@ -16,15 +16,15 @@ import (
 func TestSumFile(t *testing.T) {
 	t.Parallel()
 	path := filepath.Join(t.TempDir(), "image")
-	image := make([]byte, readSize+2*BlockSize)
-	copy(image[readSize+BlockSize:], bytes.Repeat([]byte{0xff}, BlockSize))
+	image := make([]byte, readBufferBytes+2*BlockSize)
+	copy(image[readBufferBytes+BlockSize:], bytes.Repeat([]byte{0xff}, BlockSize))
 	testkit.Check(t, os.WriteFile(path, image, 0o600))
 	sums, err := SumFile(path, Part{Length: int64(len(image))})
-	if err != nil || sums.blocks() != len(image)/BlockSize || sums.DataBytes() != BlockSize {
-		t.Fatalf("%d blocks with %d bytes of data: %v", sums.blocks(), sums.DataBytes(), err)
+	if err != nil || sums.blockCount() != len(image)/BlockSize || sums.DataBytes() != BlockSize {
+		t.Fatalf("%d blocks with %d bytes of data: %v", sums.blockCount(), sums.DataBytes(), err)
 	}
 	const ofZerosAndOnes = "98f9418925c1fe13" // other releases compute the same
-	if last, err := SumFile(path, Part{Offset: readSize, Length: 2 * BlockSize}); err != nil || hex.EncodeToString(last) != ofZerosAndOnes {
+	if last, err := SumFile(path, Part{Offset: readBufferBytes, Length: 2 * BlockSize}); err != nil || hex.EncodeToString(last) != ofZerosAndOnes {
 		t.Errorf("%x, %v", last, err)
 	}
 	for _, part := range []Part{{}, {Offset: -BlockSize, Length: BlockSize}, {Offset: 1, Length: BlockSize}, {Length: 2 * PartSize}, {Length: PartSize}} {

@@ -1,8 +1,8 @@
-// Package detached starts, finds and ends the processes that serve a mirror. They outlive agent, keeper and proxy, and each is
-// known by its socket in the proxy's directory.
+// Package detached starts, finds and kills a mirror's helper processes (relay and syncer). They outlive the agent, keeper and proxy, and each is
+// found through its Unix socket in the proxy's directory.
 //
-// The first byte of a connection says what it is for: an order, which is one JSON value and is answered by a status, or the
-// process's own service. The two ends may be of different releases.
+// The first byte of a connection selects its purpose: an order (one JSON value that configures the process, answered by a status), or the process's
+// own service. Client and process may be of different releases.
 package detached
 
 import (
@@ -25,71 +25,69 @@ import (
 )
 
 const (
-	forOrder   = 'o'
-	forService = 's'
+	orderConnectionByte   = 'o'
+	serviceConnectionByte = 's'
 
-	self         = "/proc/self/exe"
-	maxMessage   = 16 << 10
-	hungAfter    = 5 * time.Second
-	secondChance = 2 * time.Second
-	startTimeout = time.Minute
-	readyWord    = "ready"
+	selfExecutable    = "/proc/self/exe"
+	maxMessageBytes   = 16 << 10
+	replyTimeout      = 5 * time.Second
+	retryReplyTimeout = 2 * time.Second
+	startTimeout      = time.Minute
+	readyMessage      = "ready"
 )
 
-// status answers an order.
-type status struct {
+type processStatus struct {
 	Program string `json:"program"`
 	Trouble string `json:"trouble,omitempty"`
 }
 
-// program identifies the file that this process runs.
-var program = sync.OnceValue(func() string { return fileID(self) })
+var executableID = sync.OnceValue(func() string { return fileID(selfExecutable) })
 
-// Ensure gives the process an order. First it starts this program with args, if the process is missing, hangs, or runs another
-// program. Calls for one Socket must not overlap.
+// Ensure sends an order to the helper process. If the process is missing, hangs or runs another executable, Ensure first starts this executable with
+// args. Calls for one Socket must not overlap.
 func (s Socket) Ensure(ctx context.Context, order any, args ...string) error {
-	now, err := s.ask(ctx, order)
-	if os.IsTimeout(err) { // it may be the caller that has stalled
-		brief, cancel := context.WithTimeout(ctx, secondChance)
+	now, err := s.sendOrder(ctx, order)
+	if os.IsTimeout(err) { // retry once, because the caller itself may have stalled
+		brief, cancel := context.WithTimeout(ctx, retryReplyTimeout)
 		defer cancel()
-		now, err = s.ask(brief, order)
+		now, err = s.sendOrder(brief, order)
 	}
-	if err == nil && now.Program == program() {
+	if err == nil && now.Program == executableID() {
 		return nil
 	}
 	if err := ctx.Err(); err != nil {
 		return err
 	}
-	if err := start(ctx, args); err != nil {
+	if err := startProcess(ctx, args); err != nil {
 		return fmt.Errorf("start %s: %w", args[0], err)
 	}
-	_, err = s.ask(ctx, order)
+	_, err = s.sendOrder(ctx, order)
 	return err
 }
 
-// Trouble returns what the process complains of.
+// Trouble returns the problem that the helper process reports, or "" if it has none.
 func (s Socket) Trouble(ctx context.Context) (string, error) {
-	now, err := s.ask(ctx, nil)
+	now, err := s.sendOrder(ctx, nil)
 	return now.Trouble, err
 }
 
-func (s Socket) ask(ctx context.Context, order any) (answer status, err error) {
-	c, err := s.dial(forOrder)
+func (s Socket) sendOrder(ctx context.Context, order any) (answer processStatus, err error) {
+	c, err := s.dial(orderConnectionByte)
 	if err != nil {
 		return answer, err
 	}
 	defer c.Close()
 	defer context.AfterFunc(ctx, func() { c.Close() })()
-	_ = c.SetDeadline(time.Now().Add(hungAfter))
+	_ = c.SetDeadline(time.Now().Add(replyTimeout))
 	if err := json.NewEncoder(c).Encode(order); err != nil {
 		return answer, err
 	}
-	err = json.NewDecoder(io.LimitReader(c, maxMessage)).Decode(&answer)
+	err = json.NewDecoder(io.LimitReader(c, maxMessageBytes)).Decode(&answer)
 	return answer, err
 }
 
-// start returns when the new process listens.
-func start(ctx context.Context, args []string) error {
+// startProcess starts a helper process, and waits until it listens on its socket.
+func startProcess(ctx context.Context, args []string) error {
 	ctx, cancel := context.WithTimeout(ctx, startTimeout)
 	defer cancel()
 	output, theirs, err := os.Pipe()
@@ -97,8 +95,8 @@ func start(ctx context.Context, args []string) error {
 		return err
 	}
 	defer output.Close()
-	// With one processor, no thread has to wake another for a packet.
-	cmd := &exec.Cmd{Path: self, Args: append([]string{os.Args[0]}, args...), Dir: "/", Env: []string{"GOMAXPROCS=1", "GOGC=50"},
+	// With GOMAXPROCS=1, no thread has to wake another to handle a packet.
+	cmd := &exec.Cmd{Path: selfExecutable, Args: append([]string{os.Args[0]}, args...), Dir: "/", Env: []string{"GOMAXPROCS=1", "GOGC=50"},
 		Stderr: theirs, SysProcAttr: &syscall.SysProcAttr{Setsid: true}}
 	err = cmd.Start()
 	theirs.Close()
@@ -107,8 +105,8 @@ func start(ctx context.Context, args []string) error {
 	}
 	go func() { _ = cmd.Wait() }()
 	defer context.AfterFunc(ctx, func() { output.Close() })()
-	said, _ := io.ReadAll(io.LimitReader(output, maxMessage))
-	if bytes.HasSuffix(said, []byte(readyWord)) {
+	said, _ := io.ReadAll(io.LimitReader(output, maxMessageBytes))
+	if bytes.HasSuffix(said, []byte(readyMessage)) {
 		return nil
 	}
 	_ = cmd.Process.Kill()
@@ -128,7 +126,7 @@ func (s Socket) Kill() error {
 	if err != nil && !errors.Is(err, ErrNotRunning) {
 		return err
 	}
-	os.Remove(s.Path()) // a thread that waits for a disk keeps the socket open
+	os.Remove(s.Path()) // a killed process keeps its socket open while a thread is blocked on a disk
 	return nil
 }
 

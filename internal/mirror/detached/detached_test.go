@@ -24,7 +24,7 @@ func (echo) Serve(c *net.UnixConn) { io.Copy(c, c) }
 func TestMain(m *testing.M) {
 	if len(os.Args) > 2 && os.Args[1] == "echo" {
 		if len(os.Args) > 3 {
-			program = func() string { return os.Args[3] }
+			executableID = func() string { return os.Args[3] }
 		}
 		testkit.Exit(Run(Socket{Dir: os.Args[2], Kind: "echo"}, echo{}))
 	}

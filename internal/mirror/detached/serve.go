@@ -20,27 +20,27 @@ import (
 )
 
 const (
-	homeCheck    = 2 * time.Second
-	retryPause   = 20 * time.Millisecond
-	bindPatience = 5 * time.Second // for a killed predecessor to give up an abstract name
-	neverKilled  = -1000           // oom_score_adj
+	socketCheckInterval = 2 * time.Second
+	retryPause          = 20 * time.Millisecond
+	bindTimeout         = 5 * time.Second // time for a killed predecessor to release an abstract socket name
+	oomScoreNeverKill   = -1000
 )
 
-// Service is what a process does. Its methods are called concurrently, and only Serve may block.
+// Service is implemented by a helper process. Its methods are called concurrently, and only Serve may block.
 type Service[Order any] interface {
 	Obey(Order)
 	Trouble() string
-	// Serve gets a connection from Socket.Dial, which is closed afterwards.
+	// Serve handles a connection from Socket.Dial. The connection is closed when Serve returns.
 	Serve(*net.UnixConn)
 }
 
-// Run takes over this process, and kills its predecessor. It returns when the socket or its directory is gone.
+// Run makes this process the helper at s, killing any predecessor. It returns when the socket or its directory has been removed.
 func Run[Order any](s Socket, service Service[Order]) error {
 	runtime.MemProfileRate = 0
 	signal.Reset(unix.SIGTERM, unix.SIGINT)
-	_ = os.WriteFile("/proc/self/comm", []byte("isonomia-"+s.Kind), 0)                 // else top shows "exe"
-	_ = os.WriteFile("/proc/self/oom_score_adj", []byte(strconv.Itoa(neverKilled)), 0) // else it keeps the agent's
-	l, err := s.takeOver()
+	_ = os.WriteFile("/proc/self/comm", []byte("isonomia-"+s.Kind), 0)                       // otherwise top shows "exe"
+	_ = os.WriteFile("/proc/self/oom_score_adj", []byte(strconv.Itoa(oomScoreNeverKill)), 0) // if this fails, the process keeps the agent's score
+	l, err := s.killPredecessorAndListen()
 	if err != nil {
 		return err
 	}
@@ -53,21 +53,21 @@ func Run[Order any](s Socket, service Service[Order]) error {
 	if err != nil {
 		return err
 	}
-	_, _ = os.Stderr.WriteString(readyWord)
-	if err := unix.Dup3(unix.Stdout, unix.Stderr, 0); err != nil { // that is /dev/null
+	_, _ = os.Stderr.WriteString(readyMessage)
+	if err := unix.Dup3(unix.Stdout, unix.Stderr, 0); err != nil { // stdout is /dev/null
 		return err
 	}
-	go accept(l, service)
+	go acceptConnections(l, service)
 	for {
-		time.Sleep(homeCheck)
+		time.Sleep(socketCheckInterval)
 		if now, err := os.Stat(home); errors.Is(err, os.ErrNotExist) || err == nil && !os.SameFile(own, now) {
 			return nil
 		}
 	}
 }
 
-func (s Socket) takeOver() (l *net.UnixListener, err error) {
-	_ = os.Mkdir(s.Dir, 0o700) // the agent opens it to the proxy
+func (s Socket) killPredecessorAndListen() (l *net.UnixListener, err error) {
+	_ = os.Mkdir(s.Dir, 0o700) // the agent gives the proxy access to this directory
 	dir, err := os.Open(s.Dir)
 	if err != nil {
 		return nil, err
@@ -76,18 +76,18 @@ func (s Socket) takeOver() (l *net.UnixListener, err error) {
 	if err := s.Kill(); err != nil {
 		return nil, err
 	}
-	wait.Retry(context.Background(), bindPatience, retryPause, func() bool {
+	wait.Retry(context.Background(), bindTimeout, retryPause, func() bool {
 		l, err = s.listen(dir)
 		return err == nil
 	})
 	return l, err
 }
 
-func accept[Order any](l *net.UnixListener, service Service[Order]) {
+func acceptConnections[Order any](l *net.UnixListener, service Service[Order]) {
 	for {
 		switch c, err := l.AcceptUnix(); {
 		case err == nil:
-			go answer(c, service)
+			go handleConnection(c, service)
 		case errors.Is(err, net.ErrClosed):
 			return
 		default:
@@ -96,7 +96,7 @@ func accept[Order any](l *net.UnixListener, service Service[Order]) {
 	}
 }
 
-func answer[Order any](c *net.UnixConn, service Service[Order]) {
+func handleConnection[Order any](c *net.UnixConn, service Service[Order]) {
 	defer c.Close()
 	peer, err := unixnet.PeerOf(c)
 	if err != nil {
@@ -110,13 +110,13 @@ func answer[Order any](c *net.UnixConn, service Service[Order]) {
 	var purpose [1]byte
 	switch _, err := c.Read(purpose[:]); {
 	case err != nil:
-	case purpose[0] == forService:
+	case purpose[0] == serviceConnectionByte:
 		service.Serve(c)
-	case purpose[0] == forOrder && isOwner:
+	case purpose[0] == orderConnectionByte && isOwner:
 		var order *Order
-		if json.NewDecoder(io.LimitReader(c, maxMessage)).Decode(&order) == nil && order != nil {
+		if json.NewDecoder(io.LimitReader(c, maxMessageBytes)).Decode(&order) == nil && order != nil {
 			service.Obey(*order)
 		}
-		_ = json.NewEncoder(c).Encode(status{Program: program(), Trouble: service.Trouble()})
+		_ = json.NewEncoder(c).Encode(processStatus{Program: executableID(), Trouble: service.Trouble()})
 	}
 }

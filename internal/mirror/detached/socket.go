@@ -17,7 +17,7 @@ import (
 // ErrNotRunning says that no process listens at a Socket.
 var ErrNotRunning = errors.New("the mirror's helper process is not running")
 
-// Tag stands for a name of any length.
+// Tag is a fixed-length hash of a name, for use in socket names.
 type Tag [16]byte
 
 // TagOf returns the Tag of a name.
@@ -26,9 +26,9 @@ func TagOf(name string) Tag {
 	return Tag(sum[:])
 }
 
-// Socket names a process.
+// Socket identifies a helper process by the Unix socket on which it listens.
 type Socket struct {
-	Dir  string // of the proxy
+	Dir  string // the proxy's directory
 	Kind string
 	Tag  Tag
 }
@@ -38,8 +38,8 @@ func (s Socket) name() string { return hex.EncodeToString(s.Tag[:]) + "." + s.Ki
 // Path returns the socket's file.
 func (s Socket) Path() string { return filepath.Join(s.Dir, s.name()) }
 
-// addresses returns a short path of the socket, and the abstract name that it has if the disk takes no file. Anybody can
-// take such a name, so it is only the second choice.
+// addresses returns a short path of the socket, and the abstract name to use if the disk accepts no new file. Any user can take an abstract name, so
+// it is only the fallback.
 func (s Socket) addresses(dir *os.File) []*net.UnixAddr {
 	return []*net.UnixAddr{
 		{Name: fmt.Sprintf("/proc/self/fd/%d/%s", dir.Fd(), s.name())},
@@ -47,7 +47,7 @@ func (s Socket) addresses(dir *os.File) []*net.UnixAddr {
 	}
 }
 
-// fileID returns "" if the file cannot be found.
+// fileID returns a file's device and inode numbers as text, or "" if the file cannot be found.
 func fileID(path string) string {
 	var st unix.Stat_t
 	if unix.Stat(path, &st) != nil {
@@ -56,8 +56,8 @@ func fileID(path string) string {
 	return fmt.Sprintf("%x-%x", st.Dev, st.Ino)
 }
 
-// Dial connects to the process's service. Nothing that is sent there counts as an order.
-func (s Socket) Dial() (*net.UnixConn, error) { return s.dial(forService) }
+// Dial connects to the helper process's own service. Nothing sent on this connection is treated as an order.
+func (s Socket) Dial() (*net.UnixConn, error) { return s.dial(serviceConnectionByte) }
 
 func (s Socket) dial(purpose byte) (*net.UnixConn, error) {
 	c, err := s.connect()
@@ -96,10 +96,10 @@ func (s Socket) connect() (*net.UnixConn, error) {
 }
 
 func (s Socket) listen(dir *os.File) (l *net.UnixListener, err error) {
-	defer unix.Umask(unix.Umask(0o111)) // the directory keeps out all but the proxy
+	defer unix.Umask(unix.Umask(0o111)) // the directory's mode keeps out everybody but the proxy
 	for _, address := range s.addresses(dir) {
 		if l, err = net.ListenUnix("unix", address); err == nil {
-			l.SetUnlinkOnClose(false) // the file may be a successor's by then
+			l.SetUnlinkOnClose(false) // by then, the file may belong to a successor process
 			break
 		}
 	}

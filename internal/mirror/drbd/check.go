@@ -12,7 +12,7 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// Installed returns why this machine cannot have a mirror, as far as that shows without loading a module. It starts no process.
+// Installed returns an error if this machine lacks what a mirror needs, as far as it can tell without loading modules or starting processes.
 func Installed() error {
 	if os.Geteuid() != 0 {
 		return errors.New("the node's agent does not run as root")
@@ -30,13 +30,13 @@ func Installed() error {
 	return nil
 }
 
-// Check returns why this machine cannot have a mirror. It loads the modules.
+// Check loads the kernel modules that a mirror needs, and returns an error if this machine cannot run a mirror.
 func Check(ctx context.Context) error {
 	if err := Installed(); err != nil {
 		return err
 	}
-	if !exists(rooted(procFile)) || !exists("/sys/fs/xfs") { // now, so that a failover need not load it
-		if err := run(ctx, "modprobe", "--all", "loop", "xfs", "drbd"); err != nil {
+	if !exists(underFakeRoot(procFile)) || !exists("/sys/fs/xfs") { // load them now, so that a failover does not have to
+		if err := runProgram(ctx, "modprobe", "--all", "loop", "xfs", "drbd"); err != nil {
 			return err
 		}
 	}
@@ -57,7 +57,7 @@ func MissingPackages() (missing []string) {
 }
 
 func checkKernel() error {
-	if proc, err := os.ReadFile(rooted(procFile)); err == nil {
+	if proc, err := os.ReadFile(underFakeRoot(procFile)); err == nil {
 		if !bytes.HasPrefix(proc, []byte("version: 8.4.")) {
 			return errors.New("the node has loaded a DRBD module other than the kernel's own 8.4, and DRBD 9 is not supported: remove its package, such as drbd-dkms, and reboot")
 		}
@@ -70,10 +70,10 @@ func checkKernel() error {
 	return checkModules(unix.ByteSliceToString(name.Release[:]), bytes.Contains(name.Version[:], []byte("Ubuntu")))
 }
 
-// checkModules returns why modprobe would not load the kernel's own DRBD.
+// checkModules returns an error if modprobe would not load the kernel's own DRBD 8.4 module.
 func checkModules(release string, isUbuntu bool) error {
-	for _, modules := range []string{"/lib/modules/", "/run/booted-system/kernel-modules/lib/modules/"} { // the second is NixOS's
-		dir := rooted(modules + release)
+	for _, modules := range []string{"/lib/modules/", "/run/booted-system/kernel-modules/lib/modules/"} { // the second path is for NixOS
+		dir := underFakeRoot(modules + release)
 		for _, pattern := range []string{"/updates/drbd.ko*", "/updates/*/drbd.ko*", "/extra/drbd.ko*", "/extra/*/drbd.ko*", "/weak-updates/*/drbd.ko*"} {
 			if preferred, _ := filepath.Glob(dir + pattern); len(preferred) > 0 {
 				return fmt.Errorf("%s replaces the kernel's own DRBD 8.4, and DRBD 9 is not supported: remove its package, such as drbd-dkms", preferred[0])
@@ -89,7 +89,7 @@ func checkModules(release string, isUbuntu bool) error {
 	return fmt.Errorf("the node's kernel %s lacks the module drbd: boot a kernel that has it, such as Debian's", release)
 }
 
-// ubuntuMetaPackage returns the package that brings the extra modules with each new kernel of a flavour.
+// ubuntuMetaPackage returns the Ubuntu package that installs the extra modules for every future kernel of the same flavour.
 func ubuntuMetaPackage(release string) string {
 	switch flavour := release[strings.LastIndex(release, "-")+1:]; flavour {
 	case "aws", "azure", "gcp", "raspi":

@@ -72,9 +72,9 @@ func (p *pair) create() {
 	p.ok(d.Hold(p.ctx, false))
 	p.ok(<-write(d, "first"))
 	p.ok(d.Create(p.ctx, firstSize))
-	p.ok(run(p.ctx, "cp", "--reflink=always", file(d, "first"), file(d, "clone")))
+	p.ok(runProgram(p.ctx, "cp", "--reflink=always", file(d, "first"), file(d, "clone")))
 
-	run(p.ctx, "fstrim", d.MountPoint())
+	runProgram(p.ctx, "fstrim", d.MountPoint())
 	var image unix.Stat_t
 	if p.ok(unix.Stat(d.dataFile(), &image)); image.Blocks*sectorSize < firstSize {
 		p.Fatalf("only %d bytes are reserved", image.Blocks*sectorSize)
@@ -184,7 +184,7 @@ func (p *pair) readAndDelete() {
 	p.twice(p.secondary.Close)
 	p.is(p.secondary, "closed", func(s Status) bool { return s.Exists && !s.Claimed })
 	if *onKernel {
-		p.ok(run(p.ctx, "cmp", p.primary.dataFile(), p.secondary.dataFile()))
+		p.ok(runProgram(p.ctx, "cmp", p.primary.dataFile(), p.secondary.dataFile()))
 	}
 	p.ok(p.secondary.Read(p.ctx, func(stateDir string) error {
 		p.has(stateDir, "acknowledged", "by the heir")
@@ -201,17 +201,17 @@ func (p *pair) readAndDelete() {
 			return s == Status{} && !strings.Contains(string(loops), d.Dir)
 		})
 	}
-	if left, _ := filepath.Glob(rooted("/run/*drbd/*")); len(left) > 0 {
+	if left, _ := filepath.Glob(underFakeRoot("/run/*drbd/*")); len(left) > 0 {
 		p.Errorf("left behind: %v", left)
 	}
 }
 
 func (p *pair) setDamagedAside() {
 	d := p.primary
-	p.ok(run(p.ctx, "xfs_io", "-c", "pwrite -q -S 0x58 0 4096", "-c", "fsync", d.dataFile()))
+	p.ok(runProgram(p.ctx, "xfs_io", "-c", "pwrite -q -S 0x58 0 4096", "-c", "fsync", d.dataFile()))
 	p.refused(d.Read(p.ctx, func(string) error { return nil }), ErrDamaged)
 	before := p.checksum(d.dataFile())
-	p.ok(run(p.ctx, "xfs_io", "-c", "fadvise -d 0 1g", d.dataFile())) // cached zeros count as data
+	p.ok(runProgram(p.ctx, "xfs_io", "-c", "fadvise -d 0 1g", d.dataFile())) // cached zeros count as data
 	aside := filepath.Join(filepath.Dir(d.Dir), "aside", "old.img")
 	p.ok(d.SetAside(p.ctx, aside))
 	var image unix.Stat_t
@@ -338,7 +338,7 @@ func (p *pair) heldWrite(name string) <-chan error {
 	return written
 }
 
-func file(d Disk, name string) string { return filepath.Join(d.MountPoint(), stateName, name) }
+func file(d Disk, name string) string { return filepath.Join(d.MountPoint(), stateDirName, name) }
 
 // write makes a synced file that has its own name.
 func write(d Disk, name string) <-chan error {

@@ -1,5 +1,5 @@
-// Package drbd keeps one node's copy of a mirrored disk: XFS on the kernel's DRBD 8.4, on two loop files. It decides
-// nothing. DESIGN.md has the behaviour of DRBD that it relies on.
+// Package drbd manages one node's copy of a mirrored disk: XFS on the kernel's DRBD 8.4, backed by two loop files. It only carries out its caller's
+// decisions. DESIGN.md describes the behaviour of DRBD that it relies on.
 package drbd
 
 import (
@@ -14,70 +14,70 @@ import (
 	"github.com/isonomia-mesh/isonomia/internal/wait"
 )
 
-// Disk is one node's copy. Every method is idempotent, may follow a crash at any point, and returns when its context
-// ends. The caller serialises all but Status, Usage, Hold and Abandon.
+// Disk is one node's copy of a mirrored disk. Every method is idempotent, is safe after a crash at any point, and returns when its context ends. The
+// caller serialises all methods except Status, Usage, Hold and Abandon.
 type Disk struct {
 	Dir  string
-	Name string // unique on the machine, of [a-z0-9-]
+	Name string // unique on the machine; only the characters [a-z0-9-]
 }
 
 var (
-	// ErrDown refuses what needs a disk that is up.
+	// ErrDown is returned by operations that need the disk to be attached to DRBD.
 	ErrDown = errors.New("the mirrored disk is down")
-	// ErrHeld refuses what would wait for as long as writes are held.
+	// ErrHeld is returned by operations that would hang for as long as the disk blocks writes.
 	ErrHeld = errors.New("the mirrored disk blocks writes until its other node is online again, or until the cluster continues without that node")
-	// ErrDamaged says that the kernel refuses to mount what is on the disk.
+	// ErrDamaged means that the kernel refuses to mount the disk's file system.
 	ErrDamaged = errors.New("the mirrored disk's file system is damaged")
 )
 
 const (
 	pollInterval = 50 * time.Millisecond
-	// closePatience is for the last user of a mount or a device, such as a process that is being killed.
-	closePatience = 5 * time.Second
-	// noticeTime lets a primary's Hold see that its peer has lost the disk, before it loses the peer.
-	noticeTime = 2 * time.Second
+	// lastUserTimeout is how long to wait for the last user of a mount or a device to close it, such as a process that is being killed.
+	lastUserTimeout = 5 * time.Second
+	// peerNoticeDelay gives the primary time to notice that its peer's disk has failed, before that peer disconnects.
+	peerNoticeDelay = 2 * time.Second
 )
 
 var attachOptions = []string{
 	fencingOn, "--on-io-error=detach",
-	// A write outside these areas of 4 MiB first waits for a flush of the metadata. They are compared after Abandon.
-	"--al-extents=6433", // the most that the default activity log holds
-	// A resynchronisation queues 1 MiB before the application's writes, and slows to the minimum while there are any.
+	// A write outside the activity log's 4 MiB extents first waits for a metadata flush. After Abandon, these extents are resynchronised.
+	"--al-extents=6433", // the maximum for the default activity log
+	// A resynchronisation queues at most 1 MiB ahead of the application's writes, and slows to the minimum rate while there are any.
 	"--c-plan-ahead=10", "--c-fill-target=1M", "--resync-rate=10M", "--c-min-rate=32M", "--c-max-rate=200M",
 }
 
 func (d Disk) dataFile() string { return filepath.Join(d.Dir, "data.img") }
 func (d Disk) metaFile() string { return filepath.Join(d.Dir, "meta.img") }
 
-// MountPoint is where a primary has the XFS.
+// MountPoint returns the directory where the primary mounts the XFS file system.
 func (d Disk) MountPoint() string { return filepath.Join(d.Dir, "mount") }
 
-// Claim makes Status.Claimed true. It must follow Check.
+// Claim reserves ports and a DRBD minor for the disk until the next boot, which makes Status.Claimed true. Call Check first.
 func (d Disk) Claim() error {
 	_, err := d.claimSlot()
 	return err
 }
 
-// Up attaches the disk as a secondary that is StandAlone and holds. It leaves a disk that is up alone.
+// Up attaches the disk to DRBD as a disconnected (StandAlone) secondary with fencing on. It does nothing if the disk is already up.
 func (d Disk) Up(ctx context.Context) error {
-	return d.locked(ctx, func() error {
+	return d.withLock(ctx, func() error {
 		if _, err := d.device(); !errors.Is(err, ErrDown) {
 			return err
 		}
 		if err := Check(ctx); err != nil {
 			return err
 		}
-		if err := d.down(ctx); err != nil { // what a crash has left
+		if err := d.downLocked(ctx); err != nil { // cleans up after a crash
 			return err
 		}
 		s, err := d.claimSlot()
 		if err != nil {
 			return err
 		}
-		if err := s.register(); err != nil {
+		if err := s.writeDrbdadmConfig(); err != nil {
 			return err
 		}
-		if err := d.guardShutdown(ctx, s); err != nil {
+		if err := d.installShutdownHook(ctx, s); err != nil {
 			return err
 		}
 		return d.attach(ctx, s)
@@ -98,7 +98,7 @@ func (d Disk) attach(ctx context.Context, s slot) error {
 	if err := s.drbdmeta(ctx, meta, "apply-al"); err != nil {
 		return err
 	}
-	if err := s.set(markCreated); err != nil {
+	if err := s.setMarker(markCreated); err != nil {
 		return err
 	}
 	if err := drbdsetup(ctx, "new-resource", s.resource()); err != nil {
@@ -108,38 +108,38 @@ func (d Disk) attach(ctx context.Context, s slot) error {
 		return err
 	}
 	args := append([]string{"attach", s.minor(), data.Name(), meta.Name(), "flexible"}, attachOptions...)
-	return runHolding(ctx, []*os.File{data, meta}, "drbdsetup", args...)
+	return runWithFiles(ctx, []*os.File{data, meta}, "drbdsetup", args...)
 }
 
-// Ends returns where DRBD listens, and where it looks for its peer. They may differ after the next Up.
+// Ends returns the loopback addresses at which DRBD listens and dials its peer. They may differ after the next Up.
 func (d Disk) Ends() (own, relay netip.AddrPort, err error) {
 	s, err := d.slot()
 	if err != nil {
 		return own, relay, err
 	}
-	return s.own(), s.relay(), nil
+	return s.listenAddr(), s.relayAddr(), nil
 }
 
-// Connect makes a disk that is StandAlone look for its peer, also after later losses. The side that follows gives up what
-// differs; the other must be primary. DRBD returns to StandAlone if the follower is too small, or has unrelated data.
+// Connect makes a StandAlone disk connect to its peer, and reconnect after later losses. The side that follows discards its differing data; the other
+// must be primary. DRBD returns to StandAlone if the follower is too small, or has unrelated data.
 func (d Disk) Connect(ctx context.Context, secret string, follows bool) error {
-	return d.locked(ctx, func() error {
+	return d.withLock(ctx, func() error {
 		dev, err := d.device()
 		if err != nil || dev.link != StandAlone {
 			return err
 		}
-		if err := dev.register(); err != nil {
+		if err := dev.writeDrbdadmConfig(); err != nil {
 			return err
 		}
 		return dev.connect(ctx, secret, follows)
 	})
 }
 
-// Disconnect ends the link by force: neither side is outdated, and a primary that holds stops writing.
+// Disconnect breaks the DRBD connection by force. Neither side becomes Outdated, and a primary with fencing on blocks its writes.
 func (d Disk) Disconnect(ctx context.Context) error {
 	dev, err := d.device()
 	if err != nil {
-		return unlessDown(err)
+		return ignoreErrDown(err)
 	}
 	return dev.disconnect(ctx)
 }
@@ -148,28 +148,27 @@ func (dev device) disconnect(ctx context.Context) error {
 	if dev.link == StandAlone {
 		return nil
 	}
-	err := drbdsetup(ctx, "disconnect", dev.own().String(), dev.relay().String(), "--force")
-	if now, readErr := dev.read(); errors.Is(readErr, ErrDown) || readErr == nil && now.link == StandAlone {
-		return nil // DRBD may have been quicker
+	err := drbdsetup(ctx, "disconnect", dev.listenAddr().String(), dev.relayAddr().String(), "--force")
+	if now, readErr := dev.readDeviceStatus(); errors.Is(readErr, ErrDown) || readErr == nil && now.link == StandAlone {
+		return nil // DRBD may have disconnected by itself meanwhile
 	}
 	return err
 }
 
-// Promote makes the disk primary and mounts it, with or without its peer. Then the rule of the last Hold applies. A
-// peer that is not a connected secondary is disconnected.
+// Promote makes the disk primary, mounts it, and applies the setting of the last Hold. It disconnects unless the peer is a connected secondary.
 func (d Disk) Promote(ctx context.Context) error {
-	return d.locked(ctx, func() error {
+	return d.withLock(ctx, func() error {
 		dev, err := d.device()
 		if err != nil {
 			return err
 		}
-		if dev.mounted() {
+		if dev.isMounted() {
 			return nil
 		}
-		if !dev.disk.usable() {
+		if !dev.disk.hasCompleteData() {
 			return fmt.Errorf("promote %s: this node's copy has the DRBD disk state %s", d.Name, dev.disk)
 		}
-		if err := dev.unfence(ctx); err != nil { // mounting writes
+		if err := dev.disableFencing(ctx); err != nil { // mounting writes to the disk, so writes must not be blocked
 			return err
 		}
 		if err := dev.becomePrimary(ctx); err != nil {
@@ -178,38 +177,38 @@ func (d Disk) Promote(ctx context.Context) error {
 		if err := d.mount(dev.slot); err != nil {
 			return err
 		}
-		if err := d.enforce(ctx); err != nil {
+		if err := d.enforceHoldSetting(ctx); err != nil {
 			return err
 		}
-		return dev.set(markMounted)
+		return dev.setMarker(markMounted)
 	})
 }
 
 func (dev device) becomePrimary(ctx context.Context) error {
 	if dev.primary {
-		return dev.resume(ctx)
+		return dev.resumeIO(ctx)
 	}
 	if !dev.peerSecondary {
 		if err := dev.disconnect(ctx); err != nil {
 			return err
 		}
 	}
-	if dev.disk == Outdated { // and only then: force forgets the generation that the peer has
+	if dev.disk == Outdated { // use --force only here, because it forgets the data generation that the peer has
 		return drbdsetup(ctx, "primary", dev.minor(), "--force")
 	}
 	return drbdsetup(ctx, "primary", dev.minor())
 }
 
-// Demote unmounts the disk and makes it secondary. It stays connected. Demote fails while a file is open or writes are held.
+// Demote unmounts the disk and makes it secondary, keeping the connection. It fails while a file is open or writes are blocked.
 func (d Disk) Demote(ctx context.Context) error {
 	dev, err := d.device()
 	if err != nil || !dev.primary {
-		return unlessDown(err)
+		return ignoreErrDown(err)
 	}
-	d.guard().unmounting.Store(true)
-	defer d.guard().unmounting.Store(false)
-	err = d.locked(ctx, func() error {
-		if dev.held() {
+	d.lock().unmounting.Store(true)
+	defer d.lock().unmounting.Store(false)
+	err = d.withLock(ctx, func() error {
+		if dev.areWritesBlocked() {
 			return ErrHeld
 		}
 		return nil
@@ -217,28 +216,28 @@ func (d Disk) Demote(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	// Without the lock: if the peer is lost now, only Hold lets this end.
-	if err := d.vacate(ctx, dev.slot); err != nil {
+	// Unmount without the lock: if the peer is lost now, the unmount hangs until a call of Hold releases the writes.
+	if err := d.unmountEvictingUsers(ctx, dev.slot); err != nil {
 		return err
 	}
-	return persist(ctx, func() error { return drbdsetup(ctx, "secondary", dev.minor()) })
+	return retryWhileBusy(ctx, func() error { return drbdsetup(ctx, "secondary", dev.minor()) })
 }
 
-// Down takes a secondary from the kernel. It disconnects by force. A copy whose disk has failed is not Claimed afterwards.
+// Down disconnects a secondary by force, and removes its DRBD device. A copy whose disk has failed is not Claimed afterwards.
 func (d Disk) Down(ctx context.Context) error {
-	return d.locked(ctx, func() error { return d.down(ctx) })
+	return d.withLock(ctx, func() error { return d.downLocked(ctx) })
 }
 
-func (d Disk) down(ctx context.Context) error {
+func (d Disk) downLocked(ctx context.Context) error {
 	reapAbandoned(ctx)
-	if err := d.endRead(ctx); err != nil {
+	if err := d.unmountAfterRead(ctx); err != nil {
 		return err
 	}
 	s, err := d.slot()
 	if err != nil {
-		return unlessDown(err)
+		return ignoreErrDown(err)
 	}
-	dev, err := s.read()
+	dev, err := s.readDeviceStatus()
 	switch {
 	case errors.Is(err, ErrDown):
 		return d.removeDevice(ctx, s)
@@ -247,10 +246,10 @@ func (d Disk) down(ctx context.Context) error {
 	case dev.primary:
 		return fmt.Errorf("take %s down: the DRBD device is still primary", d.Name)
 	case dev.disk == Diskless && dev.link == Connected:
-		wait.For(ctx, noticeTime)
+		wait.For(ctx, peerNoticeDelay)
 	}
 	if dev.disk == Diskless {
-		if err := s.set(markFailed); err != nil {
+		if err := s.setMarker(markFailed); err != nil {
 			return err
 		}
 	}
@@ -260,24 +259,24 @@ func (d Disk) down(ctx context.Context) error {
 	return d.removeDevice(ctx, s)
 }
 
-// removeDevice is slot.remove that also ends the claim of a copy whose disk has failed.
+// removeDevice removes the DRBD device. If the disk has failed, it also releases the slot, so that the copy is no longer Claimed.
 func (d Disk) removeDevice(ctx context.Context, s slot) error {
-	if err := s.remove(ctx); err != nil || !s.has(markFailed) {
+	if err := s.remove(ctx); err != nil || !s.hasMarker(markFailed) {
 		return err
 	}
 	return d.releaseSlot()
 }
 
-func unlessDown(err error) error {
+func ignoreErrDown(err error) error {
 	if errors.Is(err, ErrDown) {
 		return nil
 	}
 	return err
 }
 
-// persist repeats a step that fails while something is still open.
-func persist(ctx context.Context, step func() error) (err error) {
-	wait.Retry(ctx, closePatience, 4*pollInterval, func() bool {
+// retryWhileBusy repeats, for up to lastUserTimeout, a step that fails while a file or device is still open.
+func retryWhileBusy(ctx context.Context, step func() error) (err error) {
+	wait.Retry(ctx, lastUserTimeout, 4*pollInterval, func() bool {
 		err = step()
 		return err == nil
 	})

@@ -34,24 +34,24 @@ func TestParse(t *testing.T) {
 		c.want.slot = firstSlot
 		c.want.outOfSync = 4096
 		c.want.traffic = Traffic{Sent: 3592, Completed: 2084 + 259752, AtPeer: 2, AtDisk: 1}
-		if got, err := firstSlot.parse(foreign + "47700: cs:" + c.line + counters); err != nil || got != c.want || got.writesAlone() != c.alone {
+		if got, err := firstSlot.parseDeviceStatus(foreign + "47700: cs:" + c.line + counters); err != nil || got != c.want || got.writesAlone() != c.alone {
 			t.Errorf("%s: %+v, %v", c.line, got, err)
 		}
 	}
 	for _, proc := range []string{"", foreign, foreign + "47700: cs:Unconfigured\n"} {
-		if _, err := firstSlot.parse(proc); !errors.Is(err, ErrDown) {
+		if _, err := firstSlot.parseDeviceStatus(proc); !errors.Is(err, ErrDown) {
 			t.Errorf("%q: %v", proc, err)
 		}
 	}
 }
 
 func TestKernelIsRefused(t *testing.T) {
-	t.Setenv(rootVariable, t.TempDir())
+	t.Setenv(fakeRootEnvVar, t.TempDir())
 	if err := checkKernel(); err == nil || !strings.Contains(err.Error(), "lacks the module drbd") {
 		t.Errorf("without the module: %v", err)
 	}
-	os.Mkdir(rooted("/proc"), 0o755)
-	os.WriteFile(rooted(procFile), []byte("version: 9.2.8 (api:2/proto:86-122)\n"), 0o644)
+	os.Mkdir(underFakeRoot("/proc"), 0o755)
+	os.WriteFile(underFakeRoot(procFile), []byte("version: 9.2.8 (api:2/proto:86-122)\n"), 0o644)
 	if err := checkKernel(); err == nil || !strings.Contains(err.Error(), "a DRBD module other than") {
 		t.Errorf("with DRBD 9: %v", err)
 	}
@@ -68,9 +68,9 @@ func TestModulesThatAreNotLoadedYet(t *testing.T) {
 		{"6.8.0-45-generic", "", "linux-modules-extra-6.8.0-45-generic, and linux-image-generic "},
 		{"6.8.0-1015-aws", "", "linux-modules-extra-6.8.0-1015-aws, and linux-modules-extra-aws "},
 	} {
-		t.Setenv(rootVariable, t.TempDir())
+		t.Setenv(fakeRootEnvVar, t.TempDir())
 		for file := range strings.FieldsSeq(c.files) {
-			path := rooted("/lib/modules/" + c.release + file)
+			path := underFakeRoot("/lib/modules/" + c.release + file)
 			testkit.Check(t, os.MkdirAll(filepath.Dir(path), 0o755), os.WriteFile(path, nil, 0o644))
 		}
 		if err := checkModules(c.release, true); !strings.Contains(fmt.Sprint(err), c.want) {
@@ -99,7 +99,7 @@ func TestOnlyRootReachesThePort(t *testing.T) {
 	reaches := func(uid int, patience time.Duration) bool {
 		unix.Setfsuid(uid) // of this thread; it is the owner of new sockets
 		defer unix.Setfsuid(0)
-		c, err := net.DialTimeout("tcp", firstSlot.own().String(), patience)
+		c, err := net.DialTimeout("tcp", firstSlot.listenAddr().String(), patience)
 		return err == nil && c.Close() == nil
 	}
 	err := ownthread.Run(func() error {
@@ -109,17 +109,17 @@ func TestOnlyRootReachesThePort(t *testing.T) {
 		if err := exec.Command("ip", "link", "set", "lo", "up").Run(); err != nil {
 			return err
 		}
-		listener, err := net.Listen("tcp", firstSlot.own().String())
+		listener, err := net.Listen("tcp", firstSlot.listenAddr().String())
 		if err != nil {
 			return err
 		}
 		defer listener.Close()
 		for range 2 {
-			if err := firstSlot.closePort(); err != nil || !reaches(0, time.Minute) || reaches(nobody, 100*time.Millisecond) {
+			if err := firstSlot.restrictPortToRoot(); err != nil || !reaches(0, time.Minute) || reaches(nobody, 100*time.Millisecond) {
 				t.Errorf("the closed port is not root's alone: %v", err)
 			}
 		}
-		if err := firstSlot.openPort(); err != nil || !reaches(nobody, time.Minute) {
+		if err := firstSlot.removePortRestriction(); err != nil || !reaches(nobody, time.Minute) {
 			t.Errorf("the port stays closed: %v", err)
 		}
 		return nil

@@ -18,31 +18,31 @@ import (
 
 const (
 	mebibyte = 1 << 20
-	// bitmapRatio is the bytes of data for one byte of DRBD's bitmap.
-	bitmapRatio = 8 * 4096
-	unfinished  = ".new"
-	flagNoCOW   = 0x00800000 // FS_NOCOW_FL
+	// dataBytesPerBitmapByte is how much data one byte of DRBD's bitmap covers.
+	dataBytesPerBitmapByte = 8 * 4096
+	tempSuffix             = ".new"
+	flagNoCOW              = 0x00800000 // FS_NOCOW_FL
 )
 
-func roundUp(size int64) int64 { return (size + mebibyte - 1) / mebibyte * mebibyte }
+func roundUpToMiB(size int64) int64 { return (size + mebibyte - 1) / mebibyte * mebibyte }
 
-// metaSize has one mebibyte for the superblock and the activity log.
-func metaSize(size int64) int64 { return mebibyte + roundUp(size/bitmapRatio) }
+// metadataSize returns the size of DRBD's metadata for a disk: the bitmap, plus one MiB for the superblock and the activity log.
+func metadataSize(size int64) int64 { return mebibyte + roundUpToMiB(size/dataBytesPerBitmapByte) }
 
-// Create makes a disk with an empty XFS, whole or not at all. It leaves an existing one alone. All sizes are rounded up to mebibytes.
+// Create atomically creates a disk with an empty XFS, unless it exists. All sizes are rounded up to whole MiB.
 func (d Disk) Create(ctx context.Context, size int64) error {
 	if _, err := os.Stat(d.dataFile()); !errors.Is(err, os.ErrNotExist) {
 		return err
 	}
-	// DRBD's notation: the current generation, three earlier ones, "consistent" and "was up to date".
+	// DRBD's generation identifiers: the current one, three earlier ones, and the flags "consistent" and "was up to date".
 	generation := fmt.Sprintf("%016X:0:0:0:1:1", rand.Uint64()&^1|1<<63)
-	if err := d.writeMeta(ctx, size, generation); err != nil {
+	if err := d.createMetadata(ctx, size, generation); err != nil {
 		return err
 	}
-	return d.writeFile(d.dataFile(), size, func(path string) error { return makeXFS(ctx, path, roundUp(size)) })
+	return d.replacePreallocated(d.dataFile(), size, func(path string) error { return makeXFS(ctx, path, roundUpToMiB(size)) })
 }
 
-// Blank makes a copy without history, or turns a secondary into one. It ends down. Old blocks stay, so that equal ones are not sent.
+// Blank creates a copy without DRBD history, or resets a secondary to one, and leaves it down. Old blocks stay, so that equal ones are not sent.
 func (d Disk) Blank(ctx context.Context, size int64) error {
 	if err := d.Down(ctx); err != nil {
 		return err
@@ -51,19 +51,19 @@ func (d Disk) Blank(ctx context.Context, size int64) error {
 	if err != nil {
 		return err
 	}
-	if err := d.writeMeta(ctx, size, ""); err != nil {
+	if err := d.createMetadata(ctx, size, ""); err != nil {
 		return err
 	}
-	if status.Reserved > roundUp(size) { // Grow takes the new part of both files for equal, so it must have no old blocks
-		return os.Truncate(d.dataFile(), roundUp(size))
+	if status.Reserved > roundUpToMiB(size) { // Grow assumes that the added part is equal on both nodes, so no old blocks may remain there
+		return os.Truncate(d.dataFile(), roundUpToMiB(size))
 	}
 	if status.Exists {
 		return d.Reserve(ctx, size)
 	}
-	return d.writeFile(d.dataFile(), size, func(string) error { return nil })
+	return d.replacePreallocated(d.dataFile(), size, func(string) error { return nil })
 }
 
-func (d Disk) writeMeta(ctx context.Context, size int64, generation string) error {
+func (d Disk) createMetadata(ctx context.Context, size int64, generation string) error {
 	if err := Check(ctx); err != nil {
 		return err
 	}
@@ -74,7 +74,7 @@ func (d Disk) writeMeta(ctx context.Context, size int64, generation string) erro
 	if err != nil {
 		return err
 	}
-	return d.writeFile(d.metaFile(), metaSize(size), func(path string) error {
+	return d.replacePreallocated(d.metaFile(), metadataSize(size), func(path string) error {
 		loop, err := openLoop(path)
 		if err != nil {
 			return err
@@ -92,9 +92,9 @@ func (d Disk) writeMeta(ctx context.Context, size int64, generation string) erro
 	})
 }
 
-// writeFile replaces a file with a preallocated one that fill has written.
-func (d Disk) writeFile(path string, size int64, fill func(path string) error) error {
-	temporary := path + unfinished
+// replacePreallocated atomically replaces a file with a preallocated one of the given size, whose content fill writes.
+func (d Disk) replacePreallocated(path string, size int64, fill func(path string) error) error {
+	temporary := path + tempSuffix
 	if err := os.RemoveAll(temporary); err != nil {
 		return err
 	}
@@ -105,16 +105,16 @@ func (d Disk) writeFile(path string, size int64, fill func(path string) error) e
 	defer os.Remove(temporary)
 	defer file.Close()
 	if flags, err := unix.IoctlGetUint32(int(file.Fd()), unix.FS_IOC_GETFLAGS); err == nil {
-		// On btrfs, an overwrite would need new room. Others refuse the flag.
+		// Turn off copy-on-write: on btrfs, an overwrite would need new space. Other file systems reject the flag.
 		_ = unix.IoctlSetPointerInt(int(file.Fd()), unix.FS_IOC_SETFLAGS, int(flags|flagNoCOW))
 	}
-	if err := extend(temporary, size); err != nil {
+	if err := growFile(temporary, size); err != nil {
 		return err
 	}
 	if err := fill(temporary); err != nil {
 		return err
 	}
-	if err := unix.Fallocate(int(file.Fd()), 0, 0, size); err != nil { // programs zero a range by punching a hole
+	if err := unix.Fallocate(int(file.Fd()), 0, 0, size); err != nil { // allocate again, because fill may have zeroed ranges by punching holes
 		return &os.PathError{Op: "reserve", Path: path, Err: err}
 	}
 	if err := file.Sync(); err != nil {
@@ -126,9 +126,9 @@ func (d Disk) writeFile(path string, size int64, fill func(path string) error) e
 	return durable.SyncDir(d.Dir)
 }
 
-// extend grows a file. Its size changes only when it has all the room.
-func extend(path string, size int64) error {
-	size = roundUp(size)
+// growFile grows and preallocates a file. Its size changes only if all the space could be allocated.
+func growFile(path string, size int64) error {
+	size = roundUpToMiB(size)
 	file, err := os.OpenFile(path, os.O_RDWR, 0)
 	if err != nil {
 		return err
@@ -142,7 +142,7 @@ func extend(path string, size int64) error {
 	var room unix.Statfs_t
 	err = unix.Fstatfs(int(file.Fd()), &room)
 	if err == nil && int64(room.Bfree)*int64(room.Bsize) < more {
-		err = unix.ENOSPC // trying would fill the disk for a moment
+		err = unix.ENOSPC // do not try, because that would fill the disk for a moment
 	}
 	if err == nil {
 		err = unix.Fallocate(int(file.Fd()), unix.FALLOC_FL_KEEP_SIZE, before.Size(), more)
@@ -156,13 +156,13 @@ func extend(path string, size int64) error {
 	return file.Sync()
 }
 
-// Reserve grows this node's files, whether the disk is up or down. Without room, the error is ENOSPC and data.img stays as it was.
+// Reserve grows this node's backing files, whether the disk is up or down. Without enough space, it returns ENOSPC and leaves data.img unchanged.
 func (d Disk) Reserve(ctx context.Context, size int64) error {
-	return await(ctx, func() error {
-		if err := extend(d.metaFile(), metaSize(size)); err != nil {
+	return runUntilCanceled(ctx, func() error {
+		if err := growFile(d.metaFile(), metadataSize(size)); err != nil {
 			return err
 		}
-		if err := extend(d.dataFile(), size); err != nil {
+		if err := growFile(d.dataFile(), size); err != nil {
 			return err
 		}
 		return d.resizeLoops()
@@ -173,28 +173,28 @@ func (d Disk) resizeLoops() error {
 	resize := func(fd int) error {
 		return os.NewSyscallError("resize a loop device", unix.IoctlSetInt(fd, unix.LOOP_SET_CAPACITY, 0))
 	}
-	if err := eachLoop(d.metaFile(), resize); err != nil {
+	if err := forEachLoopDevice(d.metaFile(), resize); err != nil {
 		return err
 	}
-	return eachLoop(d.dataFile(), resize)
+	return forEachLoopDevice(d.dataFile(), resize)
 }
 
-// Grow gives a primary's device and XFS what both sides have reserved, or this one if it is alone. A resynchronisation
-// that is under way keeps the device as it is.
+// Grow enlarges a primary's DRBD device and XFS to the size that both nodes have reserved, or this node if it is disconnected. During a
+// resynchronisation, the device keeps its size.
 func (d Disk) Grow(ctx context.Context) error {
 	dev, err := d.device()
 	switch {
 	case err != nil:
 		return err
-	case !dev.mounted():
+	case !dev.isMounted():
 		return errNotMounted
-	case dev.held():
+	case dev.areWritesBlocked():
 		return ErrHeld
 	}
 	if err := d.growDevice(ctx, dev); err != nil {
 		return err
 	}
-	return run(ctx, "xfs_growfs", "-d", d.MountPoint())
+	return runProgram(ctx, "xfs_growfs", "-d", d.MountPoint())
 }
 
 func (d Disk) growDevice(ctx context.Context, dev device) error {
@@ -208,19 +208,19 @@ func (d Disk) growDevice(ctx context.Context, dev device) error {
 	}
 	assumption := "--assume-peer-has-space"
 	if dev.link == Connected {
-		assumption = "--assume-clean" // XFS reads nothing that it has not written
+		assumption = "--assume-clean" // no need to synchronise the new part: XFS reads only blocks that it has written
 	}
 	if err := drbdsetup(ctx, "resize", dev.minor(), assumption); err != nil {
 		return err
 	}
-	wait.Retry(ctx, noticeTime, pollInterval, func() bool { return dev.size() > before }) // for the peer's answer
+	wait.Retry(ctx, peerNoticeDelay, pollInterval, func() bool { return dev.size() > before }) // the size changes once the peer has answered
 	return nil
 }
 
-// Flush makes all that the copy has taken survive a power cut. DRBD does not flush what a resynchronisation writes, and the first
-// write to a preallocated block is kept only once the journal of the file system below has committed.
+// Flush makes all writes that the copy has received survive a power cut. DRBD does not flush the writes of a resynchronisation, and the first write
+// to a preallocated block is durable only once the host file system's journal has committed.
 func (d Disk) Flush(ctx context.Context) error {
-	return await(ctx, func() error {
+	return runUntilCanceled(ctx, func() error {
 		for _, path := range []string{d.dataFile(), d.metaFile()} {
 			file, err := os.Open(path)
 			if err != nil {
@@ -234,8 +234,7 @@ func (d Disk) Flush(ctx context.Context) error {
 	})
 }
 
-// SetAside takes a secondary down, and moves its image to a path on the same file system. The image gives back the room that it has
-// only reserved. Afterwards the disk does not exist.
+// SetAside takes a secondary down, moves its image to path on the same file system, and frees its unwritten space. The disk then no longer exists.
 func (d Disk) SetAside(ctx context.Context, path string) error {
 	if err := d.Down(ctx); err != nil {
 		return err
@@ -249,10 +248,10 @@ func (d Disk) SetAside(ctx context.Context, path string) error {
 	if err := errors.Join(durable.SyncDir(filepath.Dir(path)), durable.SyncDir(d.Dir)); err != nil {
 		return err
 	}
-	return await(ctx, func() error { return punchUnwritten(path) })
+	return runUntilCanceled(ctx, func() error { return freeUnwrittenSpace(path) })
 }
 
-func punchUnwritten(path string) error {
+func freeUnwrittenSpace(path string) error {
 	file, err := os.OpenFile(path, os.O_RDWR, 0)
 	if err != nil {
 		return err
@@ -274,13 +273,13 @@ func punchUnwritten(path string) error {
 	return err
 }
 
-// Sums returns the checksums of a part of the copy, whatever its role, and while it is in use.
+// Sums returns the block checksums of a part of this copy. It works in either role, and while the disk is in use.
 func (d Disk) Sums(ctx context.Context, part blocksum.Part) (blocksum.Sums, error) {
-	if isFake() { // its secondary gets the data only when the pair parts
+	if isFake() { // the fake DRBD copies data to the secondary only when the nodes disconnect
 		return nil, nil
 	}
 	sums := make(chan blocksum.Sums, 1)
-	err := await(ctx, func() error {
+	err := runUntilCanceled(ctx, func() error {
 		read, err := blocksum.SumFile(d.dataFile(), part)
 		sums <- read
 		return err
@@ -299,7 +298,7 @@ func (d Disk) Delete(ctx context.Context) error {
 	if err := d.releaseSlot(); err != nil {
 		return err
 	}
-	if err := os.RemoveAll(d.dataFile()); err != nil { // first, for it says that the disk exists
+	if err := os.RemoveAll(d.dataFile()); err != nil { // remove this file first, because its presence means that the disk exists
 		return err
 	}
 	return os.RemoveAll(d.Dir)
@@ -308,9 +307,9 @@ func (d Disk) Delete(ctx context.Context) error {
 func (d Disk) releaseSlot() error {
 	s, err := d.slot()
 	if err != nil {
-		return unlessDown(err)
+		return ignoreErrDown(err)
 	}
-	if err := os.Remove(d.link()); err != nil {
+	if err := os.Remove(d.slotLinkPath()); err != nil {
 		return err
 	}
 	return os.RemoveAll(s.dir())

@@ -14,44 +14,44 @@ const (
 	fencingOff = "--fencing=dont-care"
 )
 
-// Hold applies the log's rule, and is cheap when nothing is to do.
+// Hold sets whether writes must wait for the peer. It is cheap when nothing changes.
 //
-// With true, no write completes without a connected peer that has a disk. The kernel sees to that when it loses a peer
-// that was up to date. In the other cases it goes on until the next call, which freezes the XFS; a later one thaws it.
+// With true, no write completes without a connected peer that has a disk. The kernel enforces that when it loses a peer that was up to date. In the
+// other cases DRBD keeps writing until the next call, which freezes the XFS; a later call thaws it.
 //
-// With false, the disk goes on alone, now and after a later loss. If the kernel held writes, it ends StandAlone.
+// With false, writes complete without the peer, now and after a later loss. If the kernel had blocked writes, the disk ends up StandAlone.
 func (d Disk) Hold(ctx context.Context, hold bool) error {
-	return d.locked(ctx, func() error {
+	return d.withLock(ctx, func() error {
 		dev, err := d.device()
 		if err != nil {
-			return unlessDown(err)
+			return ignoreErrDown(err)
 		}
 		if hold {
-			err = dev.clear(markMayBeAlone)
+			err = dev.clearMarker(markMayWriteAlone)
 		} else {
-			err = dev.set(markMayBeAlone)
+			err = dev.setMarker(markMayWriteAlone)
 		}
 		if err != nil {
 			return err
 		}
-		return unlessDown(d.enforce(ctx))
+		return ignoreErrDown(d.enforceHoldSetting(ctx))
 	})
 }
 
-func (d Disk) enforce(ctx context.Context) error {
+func (d Disk) enforceHoldSetting(ctx context.Context) error {
 	dev, err := d.device()
 	switch {
 	case err != nil:
 		return err
-	case dev.has(markMayBeAlone):
-		return d.goOnAlone(ctx, dev)
+	case dev.hasMarker(markMayWriteAlone):
+		return d.allowWritesWithoutPeer(ctx, dev)
 	case dev.writesAlone():
 		return d.freeze(ctx, dev)
 	}
-	if err := dev.fence(ctx); err != nil {
+	if err := dev.enableFencing(ctx); err != nil {
 		return err
 	}
-	dev, err = dev.read() // fencing does not act on a loss that came before it
+	dev, err = dev.readDeviceStatus() // check again, because fencing does not act on a peer that was lost before it was enabled
 	switch {
 	case err != nil || dev.suspended:
 		return err
@@ -61,125 +61,127 @@ func (d Disk) enforce(ctx context.Context) error {
 	return d.thaw(dev.slot)
 }
 
-func (d Disk) goOnAlone(ctx context.Context, dev device) error {
-	if err := dev.unfence(ctx); err != nil {
+func (d Disk) allowWritesWithoutPeer(ctx context.Context, dev device) error {
+	if err := dev.disableFencing(ctx); err != nil {
 		return err
 	}
-	if err := dev.resume(ctx); err != nil {
+	if err := dev.resumeIO(ctx); err != nil {
 		return err
 	}
 	return d.thaw(dev.slot)
 }
 
-// fence has the kernel hold writes when it loses its peer. Without a disk there is no such option, and no need for it.
-func (dev device) fence(ctx context.Context) error {
-	if dev.disk == Diskless || !dev.has(markMayBeUnfenced) {
+// enableFencing makes the kernel block writes when it loses its peer. A device without a local disk neither has nor needs that option.
+func (dev device) enableFencing(ctx context.Context) error {
+	if dev.disk == Diskless || !dev.hasMarker(markMayBeUnfenced) {
 		return nil
 	}
-	if err := dev.clear(markUnfenced); err != nil {
+	if err := dev.clearMarker(markUnfenced); err != nil {
 		return err
 	}
 	if err := dev.setFencing(ctx, fencingOn); err != nil {
 		return err
 	}
-	return dev.clear(markMayBeUnfenced)
+	return dev.clearMarker(markMayBeUnfenced)
 }
 
-func (dev device) unfence(ctx context.Context) error {
-	if dev.disk == Diskless || dev.has(markUnfenced) {
+func (dev device) disableFencing(ctx context.Context) error {
+	if dev.disk == Diskless || dev.hasMarker(markUnfenced) {
 		return nil
 	}
-	if err := dev.set(markMayBeUnfenced); err != nil {
+	if err := dev.setMarker(markMayBeUnfenced); err != nil {
 		return err
 	}
 	if err := dev.setFencing(ctx, fencingOff); err != nil {
 		return err
 	}
-	return dev.set(markUnfenced)
+	return dev.setMarker(markUnfenced)
 }
 
 func (s slot) setFencing(ctx context.Context, option string) error {
-	return s.inOrder(ctx, "disk-options", s.minor(), option)
+	return s.drbdsetupSerialized(ctx, "disk-options", s.minor(), option)
 }
 
-// resume completes the writes that the kernel holds. It disconnects first: beside a loss or a handshake that is under
-// way, DRBD could miss the new generation, or leave writes waiting for good.
-func (s slot) resume(ctx context.Context) error {
-	dev, err := s.read()
+// resumeIO completes the writes that the kernel has blocked. It disconnects first, because during a connection loss or a handshake DRBD could miss
+// the new data generation, or leave writes blocked forever.
+func (s slot) resumeIO(ctx context.Context) error {
+	dev, err := s.readDeviceStatus()
 	if err != nil || !dev.suspended {
 		return err
 	}
 	if err := dev.disconnect(ctx); err != nil {
 		return err
 	}
-	return s.inOrder(ctx, "resume-io", s.minor())
+	return s.drbdsetupSerialized(ctx, "resume-io", s.minor())
 }
 
-// freeze stops the writers of a primary that DRBD lets go on alone. DRBD's own suspend-io would not do: writes that it
-// catches on their way never complete once the peer is back.
+// freeze blocks writes, by freezing XFS, on a primary that DRBD lets write alone. DRBD's own suspend-io would not work: writes that it catches in
+// flight never complete once the peer is back.
 func (d Disk) freeze(ctx context.Context, dev device) error {
-	if d.guard().unmounting.Load() {
-		return nil // a frozen file system would outlive its last mount
+	if d.lock().unmounting.Load() {
+		return nil // a frozen file system would stay alive after its last unmount
 	}
-	if err := dev.unfence(ctx); err != nil { // freezing writes
+	if err := dev.disableFencing(ctx); err != nil { // freezing writes to the disk, so writes must not be blocked
 		return err
 	}
-	if dev.peerDisk == Diskless { // it is no heir, and may have been lost since
-		if err := dev.resume(ctx); err != nil {
+	if dev.peerDisk == Diskless { // a peer without a disk cannot be promoted, and may have been lost meanwhile
+		if err := dev.resumeIO(ctx); err != nil {
 			return err
 		}
 	}
-	if now, err := dev.read(); err != nil || now.suspended {
+	if now, err := dev.readDeviceStatus(); err != nil || now.suspended {
 		return err
 	}
-	if err := dev.set(markFrozen); err != nil {
+	if err := dev.setMarker(markFrozen); err != nil {
 		return err
 	}
-	err := d.control(dev.slot, ioctlFreeze)
+	err := d.ioctlOnRoot(dev.slot, ioctlFreeze)
 	switch {
-	case errors.Is(err, unix.EBUSY): // it is frozen
+	case errors.Is(err, unix.EBUSY): // already frozen
 		return nil
-	case takesNoWrites(err):
-		return dev.clear(markFrozen)
+	case isUnmountedOrShutDown(err):
+		return dev.clearMarker(markFrozen)
 	}
 	return err
 }
 
 func (d Disk) thaw(s slot) error {
-	if !s.has(markFrozen) {
+	if !s.hasMarker(markFrozen) {
 		return nil
 	}
-	err := d.control(s, ioctlThaw)
-	if notFrozen := errors.Is(err, unix.EINVAL); err != nil && !notFrozen && !takesNoWrites(err) {
+	err := d.ioctlOnRoot(s, ioctlThaw)
+	if notFrozen := errors.Is(err, unix.EINVAL); err != nil && !notFrozen && !isUnmountedOrShutDown(err) {
 		return err
 	}
-	return s.clear(markFrozen)
+	return s.clearMarker(markFrozen)
 }
 
-func takesNoWrites(err error) bool { return errors.Is(err, errNotMounted) || errors.Is(err, unix.EIO) }
+func isUnmountedOrShutDown(err error) bool {
+	return errors.Is(err, errNotMounted) || errors.Is(err, unix.EIO)
+}
 
-// guard keeps Hold and Abandon out of the other methods' way.
-type guard struct {
-	turn       chan struct{} // capacity 1. Nothing that has the turn waits for a held write
+// diskLock keeps Hold and Abandon from interfering with the other methods of the same Disk.
+type diskLock struct {
+	held       chan struct{} // capacity 1; its holder must never wait for a blocked write
 	unmounting atomic.Bool
 }
 
-var guards sync.Map // by Disk.Name
+var diskLocks sync.Map // *diskLock by Disk.Name
 
-func (d Disk) guard() *guard {
-	g, _ := guards.LoadOrStore(d.Name, &guard{turn: make(chan struct{}, 1)})
-	return g.(*guard)
+func (d Disk) lock() *diskLock {
+	g, _ := diskLocks.LoadOrStore(d.Name, &diskLock{held: make(chan struct{}, 1)})
+	return g.(*diskLock)
 }
 
-// locked runs f in its turn. If ctx ends while f is in a system call, f keeps the turn until that returns.
-func (d Disk) locked(ctx context.Context, f func() error) error {
-	turn := d.guard().turn
+// withLock runs f under the disk's lock. If ctx ends while f is in a system call, withLock returns, but f keeps the lock until it finishes.
+func (d Disk) withLock(ctx context.Context, f func() error) error {
+	turn := d.lock().held
 	select {
 	case turn <- struct{}{}:
 	case <-ctx.Done():
 		return context.Cause(ctx)
 	}
-	return await(ctx, func() error {
+	return runUntilCanceled(ctx, func() error {
 		defer func() { <-turn }()
 		return f()
 	})

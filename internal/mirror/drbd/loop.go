@@ -11,12 +11,12 @@ import (
 )
 
 const (
-	loopControl = "/dev/loop-control"
-	loopTries   = 100 // others take free devices too
-	sectorSize  = 512
+	loopControl     = "/dev/loop-control"
+	maxLoopAttempts = 100 // other processes compete for free loop devices
+	sectorSize      = 512
 )
 
-// openLoop returns a loop device on a file. The kernel frees it when its last user has closed it, so a crash leaves none.
+// openLoop creates a loop device for a file. The kernel frees it when its last user closes it, so a crash leaks none.
 func openLoop(path string) (*os.File, error) {
 	file, err := os.OpenFile(path, os.O_RDWR, 0)
 	if err != nil {
@@ -24,15 +24,15 @@ func openLoop(path string) (*os.File, error) {
 	}
 	defer file.Close()
 	loop, err := takeFreeLoop(file)
-	for try := 1; errors.Is(err, unix.EBUSY) && try < loopTries; try++ {
+	for try := 1; errors.Is(err, unix.EBUSY) && try < maxLoopAttempts; try++ {
 		loop, err = takeFreeLoop(file)
 	}
 	if err != nil {
 		return nil, fmt.Errorf("create a loop device for %s: %w", path, err)
 	}
-	// Direct I/O needs no memory to free memory. Where the file system has none, the cache will do.
+	// With direct I/O, writing back dirty pages needs no further memory. If the file system lacks it, the page cache is used.
 	_ = unix.IoctlSetInt(int(loop.Fd()), unix.LOOP_SET_DIRECT_IO, 1)
-	// A discard, as by the weekly fstrim, would give reserved room back. In a container, /sys is read-only.
+	// Disable discards, or the weekly fstrim would release the preallocated space. In a container, /sys is read-only.
 	err = os.WriteFile("/sys/block/"+filepath.Base(loop.Name())+"/queue/discard_max_bytes", []byte("0"), 0)
 	if err != nil && !errors.Is(err, unix.EROFS) {
 		loop.Close()
@@ -63,8 +63,7 @@ func takeFreeLoop(file *os.File) (*os.File, error) {
 	return loop, nil
 }
 
-// eachLoop calls f with the descriptor of each loop device on a file.
-func eachLoop(path string, f func(fd int) error) error {
+func forEachLoopDevice(path string, f func(fd int) error) error {
 	var file unix.Stat_t
 	if err := unix.Stat(path, &file); err != nil {
 		return &os.PathError{Op: "stat", Path: path, Err: err}
@@ -77,7 +76,7 @@ func eachLoop(path string, f func(fd int) error) error {
 		}
 		loop, openErr := os.Open("/dev/" + filepath.Base(device))
 		if openErr != nil {
-			continue // it is being freed
+			continue // the device is being freed
 		}
 		if info, infoErr := unix.IoctlLoopGetStatus64(int(loop.Fd())); infoErr == nil && info.Device == file.Dev && info.Inode == file.Ino {
 			err = errors.Join(err, f(int(loop.Fd())))

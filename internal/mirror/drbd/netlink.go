@@ -10,42 +10,42 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-var native = binary.NativeEndian
+var nativeEndian = binary.NativeEndian
 
-func findFamily(name string) (uint16, error) {
-	answer, err := request(unix.GENL_ID_CTRL, unix.CTRL_CMD_GETFAMILY, text(unix.CTRL_ATTR_FAMILY_NAME, name))
+func findNetlinkFamily(name string) (uint16, error) {
+	answer, err := genericNetlinkRequest(unix.GENL_ID_CTRL, unix.CTRL_CMD_GETFAMILY, stringAttribute(unix.CTRL_ATTR_FAMILY_NAME, name))
 	if err != nil {
 		return 0, err
 	}
 	for len(answer) > unix.SizeofNlAttr {
-		if native.Uint16(answer[2:]) == unix.CTRL_ATTR_FAMILY_ID {
-			return native.Uint16(answer[unix.SizeofNlAttr:]), nil
+		if nativeEndian.Uint16(answer[2:]) == unix.CTRL_ATTR_FAMILY_ID {
+			return nativeEndian.Uint16(answer[unix.SizeofNlAttr:]), nil
 		}
-		answer = answer[aligned(int(native.Uint16(answer))):]
+		answer = answer[alignAttributeLength(int(nativeEndian.Uint16(answer))):]
 	}
 	return 0, errors.New("the kernel's reply does not say how to reach the DRBD module (the netlink family id is missing)")
 }
 
-// request returns what follows the generic header in the kernel's answer.
-func request(family uint16, command byte, parts ...[]byte) ([]byte, error) {
+// genericNetlinkRequest sends a generic netlink command, and returns the payload of the kernel's reply.
+func genericNetlinkRequest(family uint16, command byte, parts ...[]byte) ([]byte, error) {
 	const version = 1
-	answer, err := exchange(unix.NETLINK_GENERIC, message(family, 0, []byte{command, version, 0, 0}, slices.Concat(parts...)))
+	answer, err := netlinkRoundTrip(unix.NETLINK_GENERIC, netlinkMessage(family, 0, []byte{command, version, 0, 0}, slices.Concat(parts...)))
 	if err != nil {
 		return nil, err
 	}
 	return answer[unix.GENL_HDRLEN:], nil
 }
 
-func message(kind, flags uint16, parts ...[]byte) []byte {
+func netlinkMessage(kind, flags uint16, parts ...[]byte) []byte {
 	out := append(make([]byte, unix.SizeofNlMsghdr), slices.Concat(parts...)...)
-	native.PutUint32(out, uint32(len(out)))
-	native.PutUint16(out[4:], kind)
-	native.PutUint16(out[6:], flags|unix.NLM_F_REQUEST)
+	nativeEndian.PutUint32(out, uint32(len(out)))
+	nativeEndian.PutUint16(out[4:], kind)
+	nativeEndian.PutUint16(out[6:], flags|unix.NLM_F_REQUEST)
 	return out
 }
 
-// exchange returns the body of the first answer. If there is none, the error is EAGAIN.
-func exchange(protocol int, sent []byte) ([]byte, error) {
+// netlinkRoundTrip sends a netlink message, and returns the body of the first reply. If there is none, the error is EAGAIN.
+func netlinkRoundTrip(protocol int, sent []byte) ([]byte, error) {
 	fd, err := unix.Socket(unix.AF_NETLINK, unix.SOCK_RAW|unix.SOCK_CLOEXEC, protocol)
 	if err != nil {
 		return nil, err
@@ -55,7 +55,7 @@ func exchange(protocol int, sent []byte) ([]byte, error) {
 		return nil, err
 	}
 	buffer := make([]byte, 16<<10)
-	n, _, err := unix.Recvfrom(fd, buffer, unix.MSG_DONTWAIT) // the kernel has answered within Sendto
+	n, _, err := unix.Recvfrom(fd, buffer, unix.MSG_DONTWAIT) // the kernel has already replied when Sendto returns
 	if err != nil {
 		return nil, err
 	}
@@ -64,35 +64,39 @@ func exchange(protocol int, sent []byte) ([]byte, error) {
 		return nil, err
 	}
 	if messages[0].Header.Type == unix.NLMSG_ERROR {
-		return nil, unix.Errno(-int32(native.Uint32(messages[0].Data)))
+		return nil, unix.Errno(-int32(nativeEndian.Uint32(messages[0].Data)))
 	}
 	return messages[0].Data, nil
 }
 
-func aligned(length int) int { return (length + unix.NLA_ALIGNTO - 1) &^ (unix.NLA_ALIGNTO - 1) }
+func alignAttributeLength(length int) int {
+	return (length + unix.NLA_ALIGNTO - 1) &^ (unix.NLA_ALIGNTO - 1)
+}
 
-func attribute(kind uint16, value []byte) []byte {
+func netlinkAttribute(kind uint16, value []byte) []byte {
 	length := unix.SizeofNlAttr + len(value)
-	out := make([]byte, aligned(length))
-	native.PutUint16(out, uint16(length))
-	native.PutUint16(out[2:], kind)
+	out := make([]byte, alignAttributeLength(length))
+	nativeEndian.PutUint16(out, uint16(length))
+	nativeEndian.PutUint16(out[2:], kind)
 	copy(out[unix.SizeofNlAttr:], value)
 	return out
 }
 
-func nested(kind uint16, parts ...[]byte) []byte {
-	return attribute(kind|unix.NLA_F_NESTED, slices.Concat(parts...))
+func nestedAttribute(kind uint16, parts ...[]byte) []byte {
+	return netlinkAttribute(kind|unix.NLA_F_NESTED, slices.Concat(parts...))
 }
 
-func text(kind uint16, value string) []byte { return attribute(kind, []byte(value+"\x00")) }
-func number(kind uint16, value uint32) []byte {
-	return attribute(kind, native.AppendUint32(nil, value))
+func stringAttribute(kind uint16, value string) []byte {
+	return netlinkAttribute(kind, []byte(value+"\x00"))
+}
+func uint32Attribute(kind uint16, value uint32) []byte {
+	return netlinkAttribute(kind, nativeEndian.AppendUint32(nil, value))
 }
 
-func address(kind uint16, value netip.AddrPort) []byte {
+func sockaddrAttribute(kind uint16, value netip.AddrPort) []byte {
 	sockaddr := make([]byte, unix.SizeofSockaddrInet4)
-	native.PutUint16(sockaddr, unix.AF_INET)
+	nativeEndian.PutUint16(sockaddr, unix.AF_INET)
 	binary.BigEndian.PutUint16(sockaddr[2:], value.Port())
 	copy(sockaddr[4:], value.Addr().AsSlice())
-	return attribute(kind, sockaddr)
+	return netlinkAttribute(kind, sockaddr)
 }

@@ -12,18 +12,18 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// rootVariable names a directory that has a stand-in for DRBD, for tests on a kernel without it. DRBD's programs and its
-// files in /proc, /dev and /run are then below that directory.
-const rootVariable = "ISONOMIA_TEST_DRBD_ROOT"
+// fakeRootEnvVar names a directory with a fake DRBD, for tests on a kernel without DRBD. DRBD's programs and its files in /proc, /dev and /run are
+// then looked up below that directory.
+const fakeRootEnvVar = "ISONOMIA_TEST_DRBD_ROOT"
 
 const procFile = "/proc/drbd"
 
-func isFake() bool { return os.Getenv(rootVariable) != "" }
+func isFake() bool { return os.Getenv(fakeRootEnvVar) != "" }
 
-func rooted(path string) string { return os.Getenv(rootVariable) + path }
+func underFakeRoot(path string) string { return os.Getenv(fakeRootEnvVar) + path }
 
 func searchPath() string {
-	return rooted("/usr/sbin") + ":" + os.Getenv("PATH") + ":/usr/sbin:/sbin:/usr/bin:/bin"
+	return underFakeRoot("/usr/sbin") + ":" + os.Getenv("PATH") + ":/usr/sbin:/sbin:/usr/bin:/bin"
 }
 
 func lookPath(program string) (string, error) {
@@ -35,12 +35,12 @@ func lookPath(program string) (string, error) {
 	return "", fmt.Errorf("%s: %w", program, exec.ErrNotFound)
 }
 
-func run(ctx context.Context, program string, args ...string) error {
-	return runHolding(ctx, nil, program, args...)
+func runProgram(ctx context.Context, program string, args ...string) error {
+	return runWithFiles(ctx, nil, program, args...)
 }
 
-// runHolding runs a program that keeps files open, even if this process dies. The error has its output.
-func runHolding(ctx context.Context, files []*os.File, program string, args ...string) error {
+// runWithFiles runs a program that inherits the files, so they stay open even if this process dies. An error includes the program's output.
+func runWithFiles(ctx context.Context, files []*os.File, program string, args ...string) error {
 	path, err := lookPath(program)
 	if err != nil {
 		return err
@@ -54,7 +54,7 @@ func runHolding(ctx context.Context, files []*os.File, program string, args ...s
 	if err := cmd.Start(); err != nil {
 		return err
 	}
-	return await(ctx, func() error {
+	return runUntilCanceled(ctx, func() error {
 		if err := cmd.Wait(); err != nil {
 			return fmt.Errorf("%s %s: %w: %s", program, strings.Join(args, " "), err, strings.Join(strings.Fields(output.String()), " "))
 		}
@@ -62,8 +62,8 @@ func runHolding(ctx context.Context, files []*os.File, program string, args ...s
 	})
 }
 
-// await leaves f behind when ctx ends: no signal ends a wait for a disk.
-func await(ctx context.Context, f func() error) error {
+// runUntilCanceled runs f, but returns when ctx ends and leaves f running, because no signal can interrupt a wait for a disk.
+func runUntilCanceled(ctx context.Context, f func() error) error {
 	done := make(chan error, 1)
 	go func() { done <- f() }()
 	select {
@@ -74,23 +74,24 @@ func await(ctx context.Context, f func() error) error {
 	}
 }
 
-func drbdsetup(ctx context.Context, args ...string) error { return run(ctx, "drbdsetup", args...) }
+func drbdsetup(ctx context.Context, args ...string) error {
+	return runProgram(ctx, "drbdsetup", args...)
+}
 
-// inOrder runs drbdsetup once the one before it has ended. Otherwise the child of a dead agent could turn fencing off
-// after the next agent has turned it on.
-func (s slot) inOrder(ctx context.Context, args ...string) error {
+// drbdsetupSerialized runs drbdsetup under a file lock, so that a dead agent's child cannot turn fencing off after a new agent has turned it on.
+func (s slot) drbdsetupSerialized(ctx context.Context, args ...string) error {
 	lock, err := os.Open(s.dir())
 	if err != nil {
 		return err
 	}
 	defer lock.Close()
-	if err := persist(ctx, func() error { return unix.Flock(int(lock.Fd()), unix.LOCK_EX|unix.LOCK_NB) }); err != nil {
+	if err := retryWhileBusy(ctx, func() error { return unix.Flock(int(lock.Fd()), unix.LOCK_EX|unix.LOCK_NB) }); err != nil {
 		return fmt.Errorf("cannot configure DRBD resource %s, because an earlier drbdsetup command is still running and holds the lock (%w)", s.resource(), err)
 	}
-	return runHolding(ctx, []*os.File{lock}, "drbdsetup", args...)
+	return runWithFiles(ctx, []*os.File{lock}, "drbdsetup", args...)
 }
 
 func (s slot) drbdmeta(ctx context.Context, loop *os.File, command ...string) error {
 	args := append([]string{"--force", s.minor(), "v08", loop.Name(), "flex-external"}, command...)
-	return runHolding(ctx, []*os.File{loop}, "drbdmeta", args...)
+	return runWithFiles(ctx, []*os.File{loop}, "drbdmeta", args...)
 }

@@ -10,15 +10,15 @@ import (
 	"strings"
 )
 
-// DiskState says what a copy is worth.
+// DiskState is DRBD's assessment of the data in one copy.
 type DiskState int
 
 const (
-	Unknown      DiskState = iota // it is down, or a peer that is not connected
-	Diskless                      // its files have failed
-	Inconsistent                  // it is blank, or partly resynchronised
-	Outdated                      // it is whole, and has seen a newer one
-	Consistent                    // it is whole, and has not met its peer since Up
+	Unknown      DiskState = iota // the disk is down, or it is a peer that is not connected
+	Diskless                      // the backing files have failed
+	Inconsistent                  // the copy is blank, or only partly resynchronised
+	Outdated                      // the copy is complete, but a newer one is known to exist
+	Consistent                    // the copy is complete, but has not connected to its peer since Up
 	UpToDate
 )
 
@@ -26,9 +26,9 @@ func (s DiskState) String() string {
 	return [...]string{"unknown", "diskless", "inconsistent", "outdated", "consistent", "up to date"}[s]
 }
 
-func (s DiskState) usable() bool { return s >= Outdated }
+func (s DiskState) hasCompleteData() bool { return s >= Outdated }
 
-// LinkState says how a copy stands with its peer.
+// LinkState is the state of the DRBD connection between a copy and its peer.
 type LinkState int
 
 const (
@@ -42,58 +42,58 @@ func (s LinkState) String() string {
 	return [...]string{"stand-alone", "connecting", "syncing", "connected"}[s]
 }
 
-// Status is what the kernel and the files say of a Disk.
+// Status describes a Disk, according to the kernel and the backing files.
 type Status struct {
-	Exists         bool // it has its files
-	Up             bool // the kernel knows it. A secondary with neither disk nor link is down
+	Exists         bool // the backing files exist
+	Up             bool // the DRBD device exists; a secondary with neither disk nor connection counts as down
 	Primary        bool
 	Mounted        bool
-	Held           bool // writes wait
+	Held           bool // writes are blocked
 	Disk, PeerDisk DiskState
 	Link           LinkState
-	Size           int64 // bytes of the device
-	Reserved       int64 // bytes of data.img
+	Size           int64 // size of the DRBD device in bytes
+	Reserved       int64 // size of data.img in bytes
 	OutOfSync      int64 // bytes left to compare or copy
-	// Claimed says that this kernel has had the copy since Claim, Create or Blank, and has seen no fault of it. A boot ends that.
+	// Claimed means that the running kernel has had the copy since Claim, Create or Blank, without a disk fault. A reboot clears it.
 	Claimed bool
 	Traffic Traffic
 }
 
-// Traffic has DRBD's counters, which tell a disk that hangs from one that is busy.
+// Traffic holds DRBD's I/O counters, which distinguish a hung disk from a busy one.
 type Traffic struct {
-	Sent, Completed int64 // KiB that have gone to the peer, and that the own disk has read or written
-	AtPeer, AtDisk  int64 // requests that wait for an answer
+	Sent, Completed int64 // KiB sent to the peer, and KiB read or written on the local disk
+	AtPeer, AtDisk  int64 // requests that are waiting for the peer, and for the local disk
 }
 
-// PeerAdvanced reports whether the peer has answered a request since an earlier look, or has none to answer.
+// PeerAdvanced reports whether the peer has answered a request since the earlier counters were read, or has none pending.
 func (t Traffic) PeerAdvanced(earlier Traffic) bool {
 	return t.AtPeer == 0 || t.AtPeer < earlier.AtPeer || t.AtPeer == earlier.AtPeer && t.Sent > earlier.Sent
 }
 
-// Status starts no process and does not touch the XFS, so it answers while writes are held.
+// Status reads the disk's status. It starts no process and does not touch the XFS, so it works while writes are blocked.
 func (d Disk) Status() (Status, error) {
 	var status Status
 	file, fileErr := os.Stat(d.dataFile())
 	if fileErr == nil {
 		status.Exists = true
 		status.Reserved = file.Size()
-		status.Claimed = exists(d.link())
+		status.Claimed = exists(d.slotLinkPath())
 	}
 	dev, err := d.device()
 	if errors.Is(err, ErrDown) {
-		return status, unlessMissing(fileErr)
+		return status, ignoreNotExist(fileErr)
 	}
 	if err != nil {
 		return status, err
 	}
-	return Status{ // also if the file cannot be seen: the caller must learn of a failed disk
-		Exists: true, Up: true, Primary: dev.primary, Mounted: dev.mounted(), Held: dev.held(),
+	return Status{ // even if the backing file cannot be read, so that the caller learns of a failed disk
+		Exists: true, Up: true, Primary: dev.primary, Mounted: dev.isMounted(), Held: dev.areWritesBlocked(),
 		Disk: dev.disk, PeerDisk: dev.peerDisk, Link: dev.link,
 		Size: dev.size(), Reserved: status.Reserved, OutOfSync: dev.outOfSync, Claimed: true, Traffic: dev.traffic,
 	}, nil
 }
 
-// device is the kernel's view of a slot at one moment.
+// device is the status of a slot's DRBD device, as read from /proc/drbd at one moment.
 type device struct {
 	slot
 	primary, peerSecondary bool
@@ -104,13 +104,13 @@ type device struct {
 	traffic                Traffic
 }
 
-func (dev device) held() bool { return dev.suspended || dev.has(markFrozen) }
+func (dev device) areWritesBlocked() bool { return dev.suspended || dev.hasMarker(markFrozen) }
 
-func (dev device) mounted() bool {
-	return dev.primary && dev.has(markMounted) && len(dev.mountPoints()) > 0
+func (dev device) isMounted() bool {
+	return dev.primary && dev.hasMarker(markMounted) && len(dev.mountPoints()) > 0
 }
 
-// writesAlone reports whether DRBD completes writes that only this node has.
+// writesAlone reports whether DRBD is completing writes without replicating them to the peer.
 func (dev device) writesAlone() bool {
 	return dev.primary && !dev.suspended && dev.disk != Diskless && dev.peerDisk <= Diskless
 }
@@ -120,19 +120,19 @@ func (d Disk) device() (device, error) {
 	if err != nil {
 		return device{}, err
 	}
-	return s.read()
+	return s.readDeviceStatus()
 }
 
-func (s slot) read() (device, error) {
-	text, err := os.ReadFile(rooted(procFile))
-	if unlessMissing(err) != nil {
+func (s slot) readDeviceStatus() (device, error) {
+	text, err := os.ReadFile(underFakeRoot(procFile))
+	if ignoreNotExist(err) != nil {
 		return device{}, err
 	}
-	return s.parse(string(text))
+	return s.parseDeviceStatus(string(text))
 }
 
 var (
-	procEntry = regexp.MustCompile(`^(\w+) ro:(\w+)/(\w+) ds:(\w+)/(\w+) . ([rs]).*\n(.* oos:\d+)`)
+	procEntryPattern = regexp.MustCompile(`^(\w+) ro:(\w+)/(\w+) ds:(\w+)/(\w+) . ([rs]).*\n(.* oos:\d+)`)
 
 	diskStates = map[string]DiskState{
 		"Diskless": Diskless, "Failed": Diskless, "Inconsistent": Inconsistent, "Outdated": Outdated,
@@ -140,34 +140,34 @@ var (
 	}
 )
 
-// entry returns what follows the slot's "cs:" in /proc/drbd.
-func (s slot) entry(proc string) (entry string, found bool) {
+// findProcEntry returns the text after "cs:" in the slot's entry in /proc/drbd.
+func (s slot) findProcEntry(proc string) (entry string, found bool) {
 	_, entry, found = strings.Cut(proc, "\n"+s.minor()+": cs:")
 	return entry, found
 }
 
-func (s slot) parse(proc string) (device, error) {
-	entry, found := s.entry(proc)
+func (s slot) parseDeviceStatus(proc string) (device, error) {
+	entry, found := s.findProcEntry(proc)
 	if !found || strings.HasPrefix(entry, "Unconfigured") {
 		return device{}, ErrDown
 	}
-	field := procEntry.FindStringSubmatch(entry)
+	field := procEntryPattern.FindStringSubmatch(entry)
 	if field == nil {
 		return device{}, fmt.Errorf("%s has an unknown format: %.80q", procFile, entry)
 	}
 	counters := parseCounters(field[7])
 	dev := device{
-		slot: s, link: linkState(field[1]), primary: field[2] == "Primary", peerSecondary: field[3] == "Secondary",
+		slot: s, link: parseLinkState(field[1]), primary: field[2] == "Primary", peerSecondary: field[3] == "Secondary",
 		disk: diskStates[field[4]], suspended: field[6] == "s", outOfSync: counters["oos"] << 10,
 		traffic: Traffic{Sent: counters["ns"], Completed: counters["dw"] + counters["dr"], AtPeer: counters["pe"], AtDisk: counters["lo"]},
 	}
-	if dev.link >= Syncing { // otherwise DRBD shows what it remembers
+	if dev.link >= Syncing { // without a connection, DRBD shows only the peer's last known state
 		dev.peerDisk = diskStates[field[5]]
 	}
 	return dev, nil
 }
 
-// parseCounters reads a line such as "ns:4 nr:0 wo:f". Fields that are no numbers count as 0.
+// parseCounters parses a line such as "ns:4 nr:0 wo:f". Fields that are not numbers count as 0.
 func parseCounters(line string) map[string]int64 {
 	counters := map[string]int64{}
 	for field := range strings.FieldsSeq(line) {
@@ -177,7 +177,7 @@ func parseCounters(line string) map[string]int64 {
 	return counters
 }
 
-func linkState(name string) LinkState {
+func parseLinkState(name string) LinkState {
 	switch name {
 	case "StandAlone":
 		return StandAlone
@@ -189,14 +189,14 @@ func linkState(name string) LinkState {
 	return Connecting
 }
 
-// size returns 0 for a device that has just gone.
+// size returns the DRBD device's size in bytes, or 0 if the device has just been removed.
 func (s slot) size() int64 {
 	text, _ := os.ReadFile("/sys/dev/block/" + s.deviceNumber() + "/size")
 	sectors, _ := strconv.ParseInt(strings.TrimSpace(string(text)), 10, 64)
 	return sectors * sectorSize
 }
 
-func unlessMissing(err error) error {
+func ignoreNotExist(err error) error {
 	if errors.Is(err, fs.ErrNotExist) {
 		return nil
 	}

@@ -12,16 +12,15 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// user is a process that has a directory or a file of a mount open.
-type user struct {
+type mountUser struct {
 	pid  int
 	name string
 }
 
-func (u user) String() string { return fmt.Sprintf("%q (process %d)", u.name, u.pid) }
+func (u mountUser) String() string { return fmt.Sprintf("%q (process %d)", u.name, u.pid) }
 
-// usersOf reads links and follows none, for another file system may hang.
-func usersOf(points []string) (users []user) {
+// findMountUsers returns the processes that use the mount points. It reads the links in /proc without following them, since a file system may hang.
+func findMountUsers(points []string) (users []mountUser) {
 	leadsInside := func(link string) bool {
 		target, _ := os.Readlink(link)
 		return slices.ContainsFunc(points, func(point string) bool { return strings.HasPrefix(target+"/", point+"/") })
@@ -32,26 +31,26 @@ func usersOf(points []string) (users []user) {
 		if slices.ContainsFunc(append(files, dir+"/cwd", dir+"/exe"), leadsInside) {
 			pid, _ := strconv.Atoi(filepath.Base(dir))
 			name, _ := os.ReadFile(dir + "/comm")
-			users = append(users, user{pid, strings.TrimSpace(string(name))})
+			users = append(users, mountUser{pid, strings.TrimSpace(string(name))})
 		}
 	}
 	return users
 }
 
-// vacate unmounts a disk whose services have stopped. It hangs up on what still uses it, or a forgotten shell would keep them down.
-func (d Disk) vacate(ctx context.Context, s slot) error {
+// unmountEvictingUsers unmounts a disk whose services have stopped. It sends SIGHUP to other users, or a forgotten shell would block a restart.
+func (d Disk) unmountEvictingUsers(ctx context.Context, s slot) error {
 	unmount := func() error { return d.unmount(ctx, s) }
-	if err := persist(ctx, unmount); err == nil || ctx.Err() != nil {
+	if err := retryWhileBusy(ctx, unmount); err == nil || ctx.Err() != nil {
 		return err
 	}
-	for _, u := range usersOf(s.mountPoints()) {
+	for _, u := range findMountUsers(s.mountPoints()) {
 		isOurs := u.pid == os.Getpid() || strings.HasPrefix(u.name, "isonomia")
 		if !isOurs && u.pid > 1 {
-			_ = unix.Kill(u.pid, unix.SIGHUP) // the error below names one that stays
+			_ = unix.Kill(u.pid, unix.SIGHUP) // the error below names a process that remains
 		}
 	}
-	err := persist(ctx, unmount)
-	if users := usersOf(s.mountPoints()); err != nil && len(users) > 0 {
+	err := retryWhileBusy(ctx, unmount)
+	if users := findMountUsers(s.mountPoints()); err != nil && len(users) > 0 {
 		return fmt.Errorf("the mirrored disk cannot be unmounted while a process uses it: kill %v (%w)", users[0], err)
 	}
 	return err

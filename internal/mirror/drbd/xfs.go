@@ -13,46 +13,46 @@ import (
 )
 
 const (
-	stateName = "state"
+	stateDirName = "state"
 
 	ioctlFreeze = 0xC0045877 // FIFREEZE
 	ioctlThaw   = 0xC0045878 // FITHAW
 
-	// XFS grows by allocation groups of its first size, and wants two. So the first gets nearly all of a small disk.
-	smallestGroup = 32 * mebibyte
-	largestGroup  = 16 << 30
+	// XFS grows in allocation groups of the first group's size, and needs at least two. So the first group gets nearly all of a small disk.
+	minAllocationGroupBytes = 32 * mebibyte
+	maxAllocationGroupBytes = 16 << 30
 )
 
 var errNotMounted = errors.New("the mirrored disk is not mounted")
 
-// newerFeatures are turned off where mkfs.xfs knows them, so that Linux 5.10 mounts the disk.
-var newerFeatures = []struct{ section, name string }{{"-i", "nrext64"}, {"-i", "exchange"}, {"-n", "parent"}, {"-m", "metadir"}}
+// disabledXFSFeatures are turned off if mkfs.xfs knows them, so that Linux 5.10 can still mount the disk.
+var disabledXFSFeatures = []struct{ section, name string }{{"-i", "nrext64"}, {"-i", "exchange"}, {"-n", "parent"}, {"-m", "metadir"}}
 
 func makeXFS(ctx context.Context, path string, size int64) error {
 	args := []string{"-q", "-K", "-s", "size=4096", "-b", "size=4096", "-l", "size=64m,agnum=0", "-m", "crc=1,reflink=1,bigtime=1,rmapbt=0",
-		"-d", fmt.Sprint("agsize=", min(size-smallestGroup, largestGroup))}
-	usage := fmt.Sprint(run(ctx, "mkfs.xfs"))
-	for _, feature := range newerFeatures {
+		"-d", fmt.Sprint("agsize=", min(size-minAllocationGroupBytes, maxAllocationGroupBytes))}
+	usage := fmt.Sprint(runProgram(ctx, "mkfs.xfs"))
+	for _, feature := range disabledXFSFeatures {
 		if strings.Contains(usage, feature.name+"=") {
 			args = append(args, feature.section, feature.name+"=0")
 		}
 	}
-	return run(ctx, "mkfs.xfs", append(args, path)...)
+	return runProgram(ctx, "mkfs.xfs", append(args, path)...)
 }
 
-// makeMountPoint makes a directory in which nobody can make a state while nothing is mounted.
+// makeMountPoint creates a mount point with a file named state, so that no service data can be created in it while nothing is mounted.
 func makeMountPoint(dir string) error {
 	if err := os.MkdirAll(dir, 0o755); err != nil {
 		return err
 	}
-	if err := os.Chmod(filepath.Dir(dir), 0o755); err != nil { // services' users pass through
+	if err := os.Chmod(filepath.Dir(dir), 0o755); err != nil { // the services' users must be able to traverse this directory
 		return err
 	}
-	return os.WriteFile(filepath.Join(dir, stateName), nil, 0o644)
+	return os.WriteFile(filepath.Join(dir, stateDirName), nil, 0o644)
 }
 
 func mountXFS(device, dir string, flags uintptr) error {
-	// An abandoned mount with the same UUID may linger.
+	// Use nouuid, because an abandoned mount with the same UUID may still exist.
 	switch err := unix.Mount(device, dir, "xfs", unix.MS_NODEV|flags, "nouuid"); {
 	case err == nil:
 		return nil
@@ -68,14 +68,14 @@ func (d Disk) mount(s slot) error {
 		if err := os.MkdirAll(d.MountPoint(), 0o755); err != nil {
 			return err
 		}
-		if err := mountXFS(s.path(), d.MountPoint(), 0); err != nil {
+		if err := mountXFS(s.devicePath(), d.MountPoint(), 0); err != nil {
 			return err
 		}
 	}
-	if err := d.thaw(s); err != nil { // Hold may have followed a Promote that was cut short
+	if err := d.thaw(s); err != nil { // a Hold after an interrupted Promote may have frozen the file system
 		return err
 	}
-	state := filepath.Join(d.MountPoint(), stateName)
+	state := filepath.Join(d.MountPoint(), stateDirName)
 	if err := os.MkdirAll(state, 0o755); err != nil {
 		return err
 	}
@@ -84,7 +84,7 @@ func (d Disk) mount(s slot) error {
 
 var unescapeMountPoint = strings.NewReplacer(`\040`, " ", `\011`, "\t", `\012`, "\n", `\134`, `\`)
 
-// mountPoints returns where this namespace has the slot's device, or a part of it.
+// mountPoints returns where the slot's device, or a directory on it, is mounted in this mount namespace.
 func (s slot) mountPoints() (points []string) {
 	number := s.deviceNumber()
 	table, _ := os.ReadFile("/proc/thread-self/mountinfo")
@@ -96,28 +96,27 @@ func (s slot) mountPoints() (points []string) {
 	return points
 }
 
-// unmount leaves the steps that write to other processes: a thread that waits for a held write would keep a killed agent
-// from ending, and so the next one from starting.
+// unmount unmounts the disk by running umount, so that no thread of the agent writes. A thread blocked in a write would keep a killed agent from
+// exiting, and the next one from starting.
 func (d Disk) unmount(ctx context.Context, s slot, options ...string) error {
 	for _, point := range slices.Backward(s.mountPoints()) {
-		err := run(ctx, "umount", slices.Concat(options, []string{"--no-canonicalize", "--no-mtab", point})...)
+		err := runProgram(ctx, "umount", slices.Concat(options, []string{"--no-canonicalize", "--no-mtab", point})...)
 		if err != nil && slices.Contains(s.mountPoints(), point) {
 			return err
 		}
 	}
-	if err := s.clear(markMounted); err != nil {
+	if err := s.clearMarker(markMounted); err != nil {
 		return err
 	}
-	_ = d.replaceMountPoint(ctx) // a full or failed disk refuses, which matters only if the device then stays open
+	_ = d.replaceMountPoint(ctx) // fails on a full or failed disk, which matters only if the device then stays open
 	return nil
 }
 
-// replaceMountPoint ends the copies of the mount in other namespaces, hidden ones too: Linux detaches them when their
-// directory is removed.
+// replaceMountPoint replaces the mount point's directory. Linux then detaches the copies of the mount in all other namespaces, even hidden ones.
 func (d Disk) replaceMountPoint(ctx context.Context) error {
-	other := d.MountPoint() + unfinished
+	other := d.MountPoint() + tempSuffix
 	remove := func(dir string) error {
-		return run(ctx, "sh", "-c", `rm -f "$1/$2" && rmdir "$1"`, "sh", dir, stateName)
+		return runProgram(ctx, "sh", "-c", `rm -f "$1/$2" && rmdir "$1"`, "sh", dir, stateDirName)
 	}
 	if exists(other) {
 		if err := remove(other); err != nil {
@@ -133,7 +132,7 @@ func (d Disk) replaceMountPoint(ctx context.Context) error {
 	return remove(other)
 }
 
-// openRoot opens the XFS, and never the file system below the mount point. One that has shut down gives EIO.
+// openRoot opens the root of the mounted XFS, and never the directory underneath the mount. If XFS has shut down, the error is EIO.
 func (d Disk) openRoot(s slot, flags int) (int, error) {
 	fd, err := unix.Open(d.MountPoint(), flags|unix.O_DIRECTORY|unix.O_CLOEXEC, 0)
 	if err != nil {
@@ -151,7 +150,7 @@ func (d Disk) openRoot(s slot, flags int) (int, error) {
 	return fd, nil
 }
 
-func (d Disk) control(s slot, request uint) error {
+func (d Disk) ioctlOnRoot(s slot, request uint) error {
 	fd, err := d.openRoot(s, unix.O_RDONLY)
 	if err != nil {
 		return err
@@ -160,7 +159,7 @@ func (d Disk) control(s slot, request uint) error {
 	return os.NewSyscallError("freeze or thaw "+d.MountPoint(), unix.IoctlSetInt(fd, request, 0))
 }
 
-// Usage returns the bytes of the mounted XFS, without any I/O. Once that has shut itself down, the error is EIO.
+// Usage returns the used and free bytes of the mounted XFS, without any I/O. If XFS has shut itself down, the error is EIO.
 func (d Disk) Usage() (used, free int64, err error) {
 	s, err := d.slot()
 	if err != nil {
@@ -176,42 +175,42 @@ func (d Disk) Usage() (used, free int64, err error) {
 	return int64(stat.Blocks-stat.Bfree) * int64(stat.Bsize), int64(stat.Bavail) * int64(stat.Bsize), err
 }
 
-func (d Disk) readPoint() string { return filepath.Join(d.Dir, "read") }
+func (d Disk) readMountPoint() string { return filepath.Join(d.Dir, "read") }
 
-// Read mounts a copy that is down, without DRBD. That changes blocks behind DRBD's back, so only Blank or Delete may follow.
+// Read mounts a copy that is down without DRBD, and calls use. Mounting changes blocks unknown to DRBD, so only Blank or Delete may follow.
 func (d Disk) Read(ctx context.Context, use func(stateDir string) error) error {
 	if _, err := d.device(); !errors.Is(err, ErrDown) {
 		return errors.Join(fmt.Errorf("cannot read this node's copy of mirrored disk %s while its DRBD device is up", d.Name), err)
 	}
-	if err := d.endRead(ctx); err != nil {
+	if err := d.unmountAfterRead(ctx); err != nil {
 		return err
 	}
-	if err := os.Mkdir(d.readPoint(), 0o700); err != nil {
+	if err := os.Mkdir(d.readMountPoint(), 0o700); err != nil {
 		return err
 	}
 	loop, err := openLoop(d.dataFile())
 	if err != nil {
 		return err
 	}
-	err = mountXFS(loop.Name(), d.readPoint(), unix.MS_NOSUID)
+	err = mountXFS(loop.Name(), d.readMountPoint(), unix.MS_NOSUID)
 	loop.Close()
 	if err == nil {
-		err = use(filepath.Join(d.readPoint(), stateName))
+		err = use(filepath.Join(d.readMountPoint(), stateDirName))
 	}
-	return errors.Join(err, d.endRead(context.WithoutCancel(ctx)))
+	return errors.Join(err, d.unmountAfterRead(context.WithoutCancel(ctx)))
 }
 
-func (d Disk) endRead(ctx context.Context) error {
-	if _, err := os.Lstat(d.readPoint()); errors.Is(err, os.ErrNotExist) {
+func (d Disk) unmountAfterRead(ctx context.Context) error {
+	if _, err := os.Lstat(d.readMountPoint()); errors.Is(err, os.ErrNotExist) {
 		return nil
 	}
-	// Not lazily: a mount that lingered would write into the next copy.
-	err := persist(ctx, func() error {
-		if err := unix.Unmount(d.readPoint(), 0); errors.Is(err, unix.EBUSY) {
-			return &os.PathError{Op: "unmount", Path: d.readPoint(), Err: err}
+	// Do not unmount lazily: a lingering mount could write into the next copy.
+	err := retryWhileBusy(ctx, func() error {
+		if err := unix.Unmount(d.readMountPoint(), 0); errors.Is(err, unix.EBUSY) {
+			return &os.PathError{Op: "unmount", Path: d.readMountPoint(), Err: err}
 		}
 		return nil
 	})
-	os.Remove(d.readPoint())
+	os.Remove(d.readMountPoint())
 	return err
 }

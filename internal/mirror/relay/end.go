@@ -19,47 +19,47 @@ import (
 )
 
 const (
-	dialTimeout   = 2500 * time.Millisecond
-	firstRedial   = 100 * time.Millisecond
-	lastRedial    = time.Second
-	maxHandshakes = 32 // of callers; one more ends the oldest
+	dialTimeout    = 2500 * time.Millisecond
+	minRedialDelay = 100 * time.Millisecond
+	maxRedialDelay = time.Second
+	maxHandshakes  = 32 // concurrent incoming handshakes; one more cancels the oldest
 )
 
-// end is this node's half of a pair. It finds links to the other half, and has them carry one stream after another.
-type end struct {
-	pair    Pair
-	peer    atomic.Pointer[[]string] // the latest Pair.Peer
-	trouble atomic.Pointer[string]
-	lot     lot
-	tls     *tls.Config
-	links   chan *link
-	life    context.Context
-	stop    context.CancelFunc
+// endpoint is this node's relay for one mirror. It connects to the other node's relay, and carries DRBD's traffic, reconnecting when needed.
+type endpoint struct {
+	pair       Pair
+	peer       atomic.Pointer[[]string] // the latest Pair.Peer
+	trouble    atomic.Pointer[string]
+	tieBreaker tieBreaker
+	tls        *tls.Config
+	links      chan *link
+	life       context.Context
+	stop       context.CancelFunc
 
 	callers    atomic.Uint32
 	handshakes [maxHandshakes]atomic.Pointer[context.CancelFunc]
 }
 
-func startEnd(p Pair) *end {
-	e := &end{pair: p, links: make(chan *link)}
+func startEndpoint(p Pair) *endpoint {
+	e := &endpoint{pair: p, links: make(chan *link)}
 	e.life, e.stop = context.WithCancel(context.Background())
 	e.peer.Store(&p.Peer)
-	_, _ = rand.Read(e.lot[:]) // never fails
+	_, _ = rand.Read(e.tieBreaker[:]) // never fails
 	var err error
 	if e.tls, err = tlsConfig(p); err != nil {
 		e.stop()
 	}
-	e.report(err)
+	e.setTrouble(err)
 	go e.run()
 	return e
 }
 
-func (e *end) serves(p Pair) bool {
+func (e *endpoint) matchesConfig(p Pair) bool {
 	return p.Secret == e.pair.Secret && p.Own == e.pair.Own && p.Relay == e.pair.Relay && p.Simulated == e.pair.Simulated
 }
 
-// report sets the trouble; nil clears it.
-func (e *end) report(err error) {
+// setTrouble stores the error that Trouble reports; nil clears it.
+func (e *endpoint) setTrouble(err error) {
 	text := ""
 	if err != nil {
 		text = err.Error()
@@ -67,32 +67,32 @@ func (e *end) report(err error) {
 	e.trouble.Store(&text)
 }
 
-func (e *end) run() {
+func (e *endpoint) run() {
 	var next *link
 	for e.life.Err() == nil {
-		var both lanes
+		var both linkPair
 		if next != nil {
 			both.add(next)
 		}
-		if e.gather(&both); both.complete() {
-			e.report(nil)
-			next = e.carry(both)
+		if e.establishLinks(&both); both.hasBothLinks() {
+			e.setTrouble(nil)
+			next = e.relayStream(both)
 		}
 		both.close()
 	}
 	next.close()
 }
 
-// gather calls the other relay until both lanes have a link, whichever end has dialled it.
-func (e *end) gather(both *lanes) {
+// establishLinks dials the other relay until both of DRBD's connections have a link. Links that the other relay has dialled count too.
+func (e *endpoint) establishLinks(both *linkPair) {
 	var calling sync.WaitGroup
 	defer calling.Wait()
 	ctx, cancel := context.WithCancel(e.life)
 	defer cancel()
 	for range laneCount {
-		calling.Go(func() { e.keepCalling(ctx) })
+		calling.Go(func() { e.keepDialingPeer(ctx) })
 	}
-	for !both.complete() {
+	for !both.hasBothLinks() {
 		select {
 		case l := <-e.links:
 			both.add(l)
@@ -102,9 +102,9 @@ func (e *end) gather(both *lanes) {
 	}
 }
 
-// carry returns when the stream has ended, or with the first link of a new one that the leader has begun.
-func (e *end) carry(both lanes) *link {
-	s := startStream(e.life, kernel{e.pair, e.report}, both)
+// relayStream relays DRBD's traffic until the stream ends. If the leading relay starts a new stream, it returns that stream's first link.
+func (e *endpoint) relayStream(both linkPair) *link {
+	s := startStream(e.life, drbdConnector{e.pair, e.setTrouble}, both)
 	defer s.close()
 	for {
 		select {
@@ -119,42 +119,42 @@ func (e *end) carry(both lanes) *link {
 	}
 }
 
-func (e *end) keepCalling(ctx context.Context) {
-	for pause := (wait.Backoff{First: firstRedial, Most: lastRedial}); ctx.Err() == nil; wait.For(ctx, pause.Next()) {
+func (e *endpoint) keepDialingPeer(ctx context.Context) {
+	for pause := (wait.Backoff{First: minRedialDelay, Most: maxRedialDelay}); ctx.Err() == nil; wait.For(ctx, pause.Next()) {
 		addresses := *e.peer.Load()
 		failures := make([]error, len(addresses))
 		var calls sync.WaitGroup
 		for i, address := range addresses {
-			calls.Go(func() { failures[i] = e.call(ctx, address) })
+			calls.Go(func() { failures[i] = e.dialPeer(ctx, address) })
 		}
 		if calls.Wait(); len(failures) > 0 && ctx.Err() == nil {
-			e.report(failures[0])
+			e.setTrouble(failures[0])
 		}
 	}
 }
 
-// call returns errors that stay the same while their cause does, since they may end up in the log.
-func (e *end) call(ctx context.Context, address string) error {
+// dialPeer connects to the other relay. Its error texts stay the same while their cause does, because they may be stored in the Raft log.
+func (e *endpoint) dialPeer(ctx context.Context, address string) error {
 	dialer := net.Dialer{Timeout: dialTimeout, Control: func(_, _ string, c syscall.RawConn) error {
-		setOption(c, unix.TCP_MAXSEG, segmentSize)
+		setTCPOption(c, unix.TCP_MAXSEG, tcpSegmentSize)
 		return nil
 	}}
 	c, err := dialer.DialContext(ctx, "tcp", address)
 	if err != nil {
 		return fmt.Errorf("TCP does not reach %s: if that node is up, open the port in its firewall", address)
 	}
-	_, _ = c.Write(preamble(detached.TagOf(e.pair.Name))) // the handshake meets the same error
-	switch err := e.offer(ctx, &link{Conn: tls.Client(c, e.tls), socket: c.(*net.TCPConn)}); {
-	case err == nil, errors.Is(err, errSurplus):
+	_, _ = c.Write(preamble(detached.TagOf(e.pair.Name))) // a write error recurs in the handshake
+	switch err := e.handshakeAndQueue(ctx, &link{Conn: tls.Client(c, e.tls), socket: c.(*net.TCPConn)}); {
+	case err == nil, errors.Is(err, errLinkNotNeeded):
 		return nil
-	case errors.Is(err, errSecret), errors.Is(err, errOwnEnd):
+	case errors.Is(err, errWrongSecret), errors.Is(err, errConnectedToSelf):
 		return fmt.Errorf("%s: %w", address, err)
 	}
 	return fmt.Errorf("no relay process of this mirrored disk answers at %s", address)
 }
 
-// admit takes a connection that the proxy has accepted, from anybody.
-func (e *end) admit(c *net.TCPConn) {
+// acceptIncoming authenticates a connection that the proxy has accepted. It may come from anybody.
+func (e *endpoint) acceptIncoming(c *net.TCPConn) {
 	if e.life.Err() != nil {
 		c.Close()
 		return
@@ -164,12 +164,12 @@ func (e *end) admit(c *net.TCPConn) {
 	if oldest := e.handshakes[e.callers.Add(1)%maxHandshakes].Swap(&cancel); oldest != nil {
 		(*oldest)()
 	}
-	_ = e.offer(ctx, &link{Conn: tls.Server(c, e.tls), socket: c}) // a stranger's failure is no trouble of the pair
+	_ = e.handshakeAndQueue(ctx, &link{Conn: tls.Server(c, e.tls), socket: c}) // a stranger's failed handshake is not a problem of the mirror
 }
 
-// offer passes a link on to run, or closes it.
-func (e *end) offer(ctx context.Context, l *link) error {
-	if err := l.greet(ctx, e.lot); err != nil {
+// handshakeAndQueue completes a link's handshake and passes the link to run. On failure, it closes the link.
+func (e *endpoint) handshakeAndQueue(ctx context.Context, l *link) error {
+	if err := l.handshake(ctx, e.tieBreaker); err != nil {
 		l.close()
 		return err
 	}

@@ -19,40 +19,40 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// Inside TLS, each end first sends its lot. The one with the higher lot leads: it sends the number of a lane in one byte, or
-// closes a link that it does not need. DRBD's bytes follow.
+// Inside TLS, each relay first sends its random tie-breaker. The relay with the higher one leads: it sends one byte with the link's lane number, or
+// closes a link that it does not need. DRBD's data follows.
 
 const (
-	handshakeTimeout = 10 * time.Second // the other node may have to start its proxy
-	ackTimeout       = 5 * time.Second  // until DRBD watches the link itself
-	segmentSize      = 1220             // as on the links of proxies
-	maxQueued        = 256 << 10        // in a socket, so that a commit does not wait behind megabytes of a resynchronisation
+	handshakeTimeout = 10 * time.Second // long, because the other node may have to start its proxy
+	ackTimeout       = 5 * time.Second  // TCP user timeout, until DRBD monitors the link itself
+	tcpSegmentSize   = 1220             // TCP segment size, the same as between proxies
+	maxQueuedBytes   = 256 << 10        // per socket, so that a commit does not wait behind megabytes of resynchronisation data
 )
 
-// keepAlive soon finds that the other node has forgotten a link. Silence is for DRBD to judge.
+// keepAlive quickly detects that the other node has forgotten a connection. It tolerates long silence, because DRBD decides when a peer is dead.
 var keepAlive = net.KeepAliveConfig{Enable: true, Idle: 2 * time.Second, Interval: 2 * time.Second, Count: 120}
 
 var (
-	errSecret  = errors.New("the mirror's relay on the other node has a different secret")
-	errOwnEnd  = errors.New("the address leads back to this node")
-	errSurplus = errors.New("the mirror's relay on the other node does not need this connection")
+	errWrongSecret     = errors.New("the mirror's relay on the other node has a different secret")
+	errConnectedToSelf = errors.New("the address leads back to this node")
+	errLinkNotNeeded   = errors.New("the mirror's relay on the other node does not need this connection")
 )
 
-// lot is drawn at random by each end.
-type lot [16]byte
+// tieBreaker is a random value that each relay draws. The relay with the higher value leads.
+type tieBreaker [16]byte
 
-// link is a connection to the other relay, which has proved the secret.
+// link is a TLS connection to the other relay, which has proved that it knows the mirror's secret.
 type link struct {
 	*tls.Conn
 	socket *net.TCPConn
-	theirs lot
-	leads  bool // this end does
+	theirs tieBreaker
+	leads  bool // this relay leads
 	lane   byte
 }
 
-// tlsConfig is for both ends: they derive one key from the secret, and accept no other.
+// tlsConfig returns the TLS configuration for both client and server. Both derive the same key from the secret, and accept no other key.
 func tlsConfig(p Pair) (*tls.Config, error) {
-	seed, err := hkdf.Key(sha256.New, []byte(p.Secret), nil, magic+p.Name, ed25519.SeedSize)
+	seed, err := hkdf.Key(sha256.New, []byte(p.Secret), nil, preambleMagic+p.Name, ed25519.SeedSize)
 	if err != nil {
 		return nil, err
 	}
@@ -66,24 +66,24 @@ func tlsConfig(p Pair) (*tls.Config, error) {
 	return &tls.Config{
 		MinVersion: tls.VersionTLS13, SessionTicketsDisabled: true, DynamicRecordSizingDisabled: true,
 		Certificates:       []tls.Certificate{{Certificate: [][]byte{certificate}, PrivateKey: key}},
-		InsecureSkipVerify: true, ClientAuth: tls.RequireAnyClientCert, // VerifyConnection decides
+		InsecureSkipVerify: true, ClientAuth: tls.RequireAnyClientCert, // VerifyConnection checks the peer instead
 		VerifyConnection: func(s tls.ConnectionState) error {
 			if len(s.PeerCertificates) == 0 || !public.Equal(s.PeerCertificates[0].PublicKey) {
-				return errSecret
+				return errWrongSecret
 			}
 			return nil
 		},
 	}, nil
 }
 
-// greet does the handshake. If the other end leads, it also waits for the lane.
-func (l *link) greet(ctx context.Context, own lot) error {
+// handshake exchanges the tie-breakers over TLS. If the other relay leads, it also waits for the link's lane number.
+func (l *link) handshake(ctx context.Context, own tieBreaker) error {
 	ctx, cancel := context.WithTimeout(ctx, handshakeTimeout)
 	defer cancel()
 	defer context.AfterFunc(ctx, l.close)()
 	_ = l.socket.SetKeepAliveConfig(keepAlive)
-	l.setOption(unix.TCP_NOTSENT_LOWAT, maxQueued)
-	l.setOption(unix.TCP_USER_TIMEOUT, int(ackTimeout.Milliseconds()))
+	l.setTCPOption(unix.TCP_NOTSENT_LOWAT, maxQueuedBytes)
+	l.setTCPOption(unix.TCP_USER_TIMEOUT, int(ackTimeout.Milliseconds()))
 	if _, err := l.Write(own[:]); err != nil {
 		return err
 	}
@@ -91,34 +91,34 @@ func (l *link) greet(ctx context.Context, own lot) error {
 		return err
 	}
 	if own == l.theirs {
-		return errOwnEnd
+		return errConnectedToSelf
 	}
 	if l.leads = bytes.Compare(own[:], l.theirs[:]) > 0; l.leads {
 		return nil
 	}
 	var lane [1]byte
 	if _, err := io.ReadFull(l, lane[:]); err != nil || lane[0] >= laneCount {
-		return errSurplus
+		return errLinkNotNeeded
 	}
 	l.lane = lane[0]
 	return nil
 }
 
-// close never blocks, unlike that of TLS. l may be nil.
+// close closes the TCP socket directly, because closing the TLS connection could block. l may be nil.
 func (l *link) close() {
 	if l != nil {
-		_ = l.socket.SetLinger(0) // nothing of an old stream is to arrive after a partition
+		_ = l.socket.SetLinger(0) // discard unsent data, so that none of an old stream arrives after a partition heals
 		l.socket.Close()
 	}
 }
 
-func (l *link) setOption(option, value int) {
+func (l *link) setTCPOption(option, value int) {
 	if raw, err := l.socket.SyscallConn(); err == nil {
-		setOption(raw, option, value)
+		setTCPOption(raw, option, value)
 	}
 }
 
-// setOption is for options of TCP without which a socket still works.
-func setOption(c syscall.RawConn, option, value int) {
+// setTCPOption sets an optional TCP option, and ignores errors.
+func setTCPOption(c syscall.RawConn, option, value int) {
 	_ = c.Control(func(fd uintptr) { _ = unix.SetsockoptInt(int(fd), unix.IPPROTO_TCP, option, value) })
 }

@@ -11,41 +11,40 @@ import (
 	"github.com/isonomia-mesh/isonomia/internal/mirror/detached"
 )
 
-// A relay's connection to the link port of another node begins with magic and the 16 bytes of the pair's tag. No record of TLS
-// begins with that first byte.
-const magic = "isonomia-mirror/1\n"
+// preambleMagic and the mirror's 16-byte tag start a relay's connection to another node's link port. No TLS record starts with its first byte.
+const preambleMagic = "isonomia-mirror/1\n"
 
-var errPreamble = errors.New("the connection does not come from the relay of a mirrored disk")
+var errBadPreamble = errors.New("the connection does not come from the relay of a mirrored disk")
 
-func preamble(pair detached.Tag) []byte { return append([]byte(magic), pair[:]...) }
+func preamble(pair detached.Tag) []byte { return append([]byte(preambleMagic), pair[:]...) }
 
-// readPreamble reads not a byte beyond it.
+// readPreamble reads exactly the preamble, and returns the mirror's tag from it.
 func readPreamble(r io.Reader) (pair detached.Tag, err error) {
-	var b [len(magic) + len(pair)]byte
+	var b [len(preambleMagic) + len(pair)]byte
 	if _, err := io.ReadFull(r, b[:]); err != nil {
 		return pair, err
 	}
-	if string(b[:len(magic)]) != magic {
-		return pair, errPreamble
+	if string(b[:len(preambleMagic)]) != preambleMagic {
+		return pair, errBadPreamble
 	}
-	return detached.Tag(b[len(magic):]), nil
+	return detached.Tag(b[len(preambleMagic):]), nil
 }
 
-// Calls waits for the first byte of a connection, leaves it unread, and reports whether it is that of a relay.
+// Calls peeks at the first byte of a connection, and reports whether the connection comes from a mirror's relay.
 func Calls(c *net.TCPConn) bool {
 	raw, err := c.SyscallConn()
 	if err != nil {
 		return false
 	}
 	var first [1]byte
-	_ = raw.Read(func(fd uintptr) bool { // the next reader meets the same error
+	_ = raw.Read(func(fd uintptr) bool { // an error recurs for the next reader
 		_, _, err := unix.Recvfrom(int(fd), first[:], unix.MSG_PEEK)
 		return err != unix.EAGAIN
 	})
-	return first[0] == magic[0]
+	return first[0] == preambleMagic[0]
 }
 
-// HandOver gives a copy of a connection to the relay that its preamble names. The caller closes its own.
+// HandOver passes a copy of a connection's descriptor to the relay process that its preamble names. The caller closes its own copy.
 func HandOver(proxyDir string, c *net.TCPConn) error {
 	pair, err := readPreamble(c)
 	if err != nil {
@@ -65,9 +64,9 @@ func HandOver(proxyDir string, c *net.TCPConn) error {
 	return errors.Join(err, unsent)
 }
 
-// receive is the relay's side of HandOver.
-func receive(proxy *net.UnixConn) (*net.TCPConn, error) {
-	control := make([]byte, unix.CmsgLen(4)) // the kernel drops all descriptors but one
+// receiveConnection receives the connection that the proxy has sent with HandOver.
+func receiveConnection(proxy *net.UnixConn) (*net.TCPConn, error) {
+	control := make([]byte, unix.CmsgLen(4)) // room for one descriptor; the kernel drops any others
 	_, n, _, _, err := proxy.ReadMsgUnix(make([]byte, 1), control)
 	if err != nil {
 		return nil, err

@@ -11,13 +11,13 @@ import (
 	"github.com/isonomia-mesh/isonomia/internal/mirror/detached"
 )
 
-// Main is the relay of a pair. It takes over the process, and waits for its Pair from Ensure.
+// Main runs the relay process for a mirror. It waits for Ensure to send it its Pair.
 func Main(dataDir, name string) error {
 	protectMemory()
-	return detached.Run(socketOf(dataDir, name), &process{})
+	return detached.Run(socketOf(dataDir, name), &relayProcess{})
 }
 
-// protectMemory keeps the relay from waiting for memory that only its own work can free, as far as the kernel allows.
+// protectMemory locks the relay's memory and marks it as an I/O flusher, if allowed. It must never wait for memory that only its own work can free.
 func protectMemory() {
 	_, _, _ = syscall.AllThreadsSyscall6(unix.SYS_PRCTL, unix.PR_SET_IO_FLUSHER, 1, 0, 0, 0, 0)
 	_ = unix.Prctl(unix.PR_SET_DUMPABLE, 0, 0, 0, 0)
@@ -26,45 +26,45 @@ func protectMemory() {
 	_ = unix.Mlockall(unix.MCL_CURRENT | unix.MCL_FUTURE | unix.MCL_ONFAULT)
 }
 
-// process runs one end for the latest Pair.
-type process struct {
+// relayProcess is the state of a running relay. It runs one endpoint, for the latest Pair that it was sent.
+type relayProcess struct {
 	mu  sync.Mutex
-	end *end // nil before the first order
+	end *endpoint // nil until the first Pair arrives
 }
 
-func (p *process) Obey(pair Pair) {
+func (p *relayProcess) Obey(pair Pair) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	if p.end != nil && p.end.serves(pair) {
+	if p.end != nil && p.end.matchesConfig(pair) {
 		p.end.peer.Store(&pair.Peer)
 		return
 	}
 	if p.end != nil {
 		p.end.stop()
 	}
-	p.end = startEnd(pair)
+	p.end = startEndpoint(pair)
 }
 
-func (p *process) current() *end {
+func (p *relayProcess) currentEndpoint() *endpoint {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	return p.end
 }
 
-func (p *process) Trouble() string {
-	if e := p.current(); e != nil {
+func (p *relayProcess) Trouble() string {
+	if e := p.currentEndpoint(); e != nil {
 		return *e.trouble.Load()
 	}
 	return ""
 }
 
-func (p *process) Serve(proxy *net.UnixConn) {
-	c, err := receive(proxy)
+func (p *relayProcess) Serve(proxy *net.UnixConn) {
+	c, err := receiveConnection(proxy)
 	if err != nil {
 		return
 	}
-	if e := p.current(); e != nil {
-		e.admit(c)
+	if e := p.currentEndpoint(); e != nil {
+		e.acceptIncoming(c)
 	} else {
 		c.Close()
 	}

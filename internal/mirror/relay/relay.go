@@ -13,19 +13,19 @@ import (
 	"github.com/isonomia-mesh/isonomia/internal/net/handoff"
 )
 
-// Command is the hidden command that calls Main with its two arguments.
+// Command is the name of the hidden isonomia subcommand that calls Main with its two arguments.
 const Command = "mirror-relay"
 
-const troubleTimeout = 250 * time.Millisecond
+const statusQueryTimeout = 250 * time.Millisecond
 
-// Pair is one node's view of a mirror. Name and Secret are equal on both nodes.
+// Pair configures the relay of one mirror on one node. Name and Secret are the same on both nodes.
 type Pair struct {
 	DataDir, Name string
-	Secret        string   // random: a stranger can test guesses offline
-	Peer          []string // HOST:PORT of the other node's mesh
-	// DRBD listens at Own, and looks for its peer at Relay.
+	Secret        string   // must be random, because an attacker can test guesses offline
+	Peer          []string // HOST:PORT addresses of the other node's mesh port
+	// DRBD listens at Own, and connects to Relay as if that were its peer.
 	Own, Relay netip.AddrPort
-	// Simulated says that a process of this user plays the kernel's part.
+	// Simulated means that, in a test, a process of this user stands in for the kernel's DRBD.
 	Simulated bool
 }
 
@@ -37,9 +37,9 @@ func socketOf(dataDir, name string) detached.Socket {
 	return socket(handoff.Dir(dataDir), detached.TagOf(name))
 }
 
-// Ensure starts or updates the relay of a pair. A change of Peer alone leaves an established stream as it is.
+// Ensure starts or reconfigures the relay of a mirror. Changing only Peer does not interrupt an established connection.
 func Ensure(ctx context.Context, p Pair) error {
-	if p.Secret == "" || !isLocal(p.Own) || !isLocal(p.Relay) {
+	if p.Secret == "" || !isIPv4Loopback(p.Own) || !isIPv4Loopback(p.Relay) {
 		return fmt.Errorf("internal error: the relay process of mirrored disk %s cannot start, because its configuration lacks the shared secret or two loopback addresses", p.Name)
 	}
 	dir, err := filepath.Abs(p.DataDir)
@@ -49,14 +49,14 @@ func Ensure(ctx context.Context, p Pair) error {
 	return socketOf(dir, p.Name).Ensure(ctx, p, Command, dir, p.Name)
 }
 
-func isLocal(end netip.AddrPort) bool { return end.Addr().Is4() && end.Addr().IsLoopback() }
+func isIPv4Loopback(end netip.AddrPort) bool { return end.Addr().Is4() && end.Addr().IsLoopback() }
 
-// Stop ends the relay of a pair, if it runs.
+// Stop kills the relay of a mirror, if it is running.
 func Stop(dataDir, name string) error { return socketOf(dataDir, name).Kill() }
 
-// Trouble says why the relay does not reach its peer; "" if it does, or has not tried.
+// Trouble returns why the relay cannot reach its peer, or "" if it can or has not tried.
 func Trouble(dataDir, name string) string {
-	ctx, cancel := context.WithTimeout(context.Background(), troubleTimeout)
+	ctx, cancel := context.WithTimeout(context.Background(), statusQueryTimeout)
 	defer cancel()
 	trouble, err := socketOf(dataDir, name).Trouble(ctx)
 	if err != nil && !errors.Is(err, detached.ErrNotRunning) {

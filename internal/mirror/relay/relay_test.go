@@ -244,12 +244,12 @@ func TestTroubleNamesTheCause(t *testing.T) {
 	a.awaitTrouble(t, "no relay process of this mirrored disk answers")
 	b.Secret = "another"
 	ensure(t, b)
-	a.awaitTrouble(t, errSecret.Error())
+	a.awaitTrouble(t, errWrongSecret.Error())
 	b.proxy.Close()
 	a.awaitTrouble(t, "TCP does not reach")
 	a.Peer = b.Peer
 	ensure(t, a)
-	a.awaitTrouble(t, errOwnEnd.Error())
+	a.awaitTrouble(t, errConnectedToSelf.Error())
 }
 
 func TestOtherUsersAreNoEnd(t *testing.T) {
@@ -263,7 +263,7 @@ func TestOtherUsersAreNoEnd(t *testing.T) {
 		}))
 	}
 	var refusals []error
-	k := kernel{newNode(t).Pair, func(err error) { refusals = append(refusals, err) }}
+	k := drbdConnector{newNode(t).Pair, func(err error) { refusals = append(refusals, err) }}
 	door, err := k.listen(t.Context())
 	must(t, err)
 	var c net.Conn
@@ -289,7 +289,7 @@ func TestOtherUsersAreNoEnd(t *testing.T) {
 		return err
 	})
 	defer l.Close()
-	if k.listens() || len(refusals) != 3 {
+	if k.isDRBDListening() || len(refusals) != 3 {
 		t.Errorf("a user's listener passes for DRBD: %v", refusals)
 	}
 	t.Log(refusals)
@@ -297,8 +297,8 @@ func TestOtherUsersAreNoEnd(t *testing.T) {
 
 func FuzzPreamble(f *testing.F) {
 	f.Add(append(preamble(detached.TagOf("shop")), 22, 3, 1))
-	f.Add([]byte(magic + "../../keeper.sock"))
-	f.Add([]byte(magic))
+	f.Add([]byte(preambleMagic + "../../keeper.sock"))
+	f.Add([]byte(preambleMagic))
 	f.Fuzz(func(t *testing.T, input []byte) {
 		r := bytes.NewReader(input)
 		pair, err := readPreamble(r)

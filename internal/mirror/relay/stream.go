@@ -14,10 +14,10 @@ const (
 	bufferSize = 64 << 10
 )
 
-// lanes has the links of a stream. The leader's DRBD dials the first, and the other DRBD the second.
-type lanes [laneCount]*link
+// linkPair holds the two links of a stream. The leading relay's DRBD dials through the first, and the other node's DRBD through the second.
+type linkPair [laneCount]*link
 
-func (both *lanes) add(l *link) {
+func (both *linkPair) add(l *link) {
 	for _, earlier := range *both {
 		if earlier != nil && earlier.theirs != l.theirs {
 			both.close()
@@ -27,35 +27,35 @@ func (both *lanes) add(l *link) {
 		if both[0] != nil {
 			l.lane = 1
 		}
-		_, _ = l.Write([]byte{l.lane}) // the stream meets the same error
+		_, _ = l.Write([]byte{l.lane}) // a write error recurs in the stream
 	}
 	both[l.lane].close()
 	both[l.lane] = l
 }
 
-func (both *lanes) complete() bool { return both[0] != nil && both[1] != nil }
+func (both *linkPair) hasBothLinks() bool { return both[0] != nil && both[1] != nil }
 
-func (both *lanes) close() {
+func (both *linkPair) close() {
 	for _, l := range both {
 		l.close()
 	}
 	clear(both[:])
 }
 
-// stream joins two links to DRBD. It ends as a whole when one of its four connections does.
+// stream connects two links to the local DRBD. If any of its four connections ends, all are closed.
 type stream struct {
 	ctx    context.Context
 	cancel context.CancelFunc
 	work   sync.WaitGroup
 }
 
-func startStream(ctx context.Context, k kernel, both lanes) *stream {
+func startStream(ctx context.Context, k drbdConnector, both linkPair) *stream {
 	s := &stream{}
 	s.ctx, s.cancel = context.WithCancel(ctx)
 	first, second := s.newLane(both[0]), s.newLane(both[1])
-	connect := s.follow
+	connect := s.connectAsFollower
 	if both[0].leads {
-		connect = s.lead
+		connect = s.connectAsLeader
 	}
 	s.work.Go(func() {
 		if connect(k, first, second) != nil {
@@ -64,7 +64,7 @@ func startStream(ctx context.Context, k kernel, both lanes) *stream {
 		}
 		k.report(nil)
 		for _, l := range both {
-			l.setOption(unix.TCP_USER_TIMEOUT, 0)
+			l.setTCPOption(unix.TCP_USER_TIMEOUT, 0)
 		}
 	})
 	return s
@@ -75,8 +75,8 @@ func (s *stream) close() {
 	s.work.Wait()
 }
 
-// lead lets DRBD dial once, and then brings it the other's call.
-func (s *stream) lead(k kernel, first, second *lane) error {
+// connectAsLeader accepts one connection from the local DRBD, and then forwards the other DRBD's connection to it.
+func (s *stream) connectAsLeader(k drbdConnector, first, second *lane) error {
 	door, err := k.listen(s.ctx)
 	if err != nil {
 		return err
@@ -85,17 +85,18 @@ func (s *stream) lead(k kernel, first, second *lane) error {
 	if err != nil {
 		return err
 	}
-	s.join(first, c)
-	if c, err = s.ring(k, second); err != nil {
+	s.attachLocalConn(first, c)
+	if c, err = s.dialWhenPeerCalls(k, second); err != nil {
 		return err
 	}
-	s.join(second, c)
+	s.attachLocalConn(second, c)
 	return nil
 }
 
-// follow brings DRBD the leader's call. DRBD dials as soon as it has read the first packet, and must not get through earlier.
-func (s *stream) follow(k kernel, first, second *lane) error {
-	c, err := s.ring(k, first)
+// connectAsFollower forwards the leader's connection to the local DRBD, and then accepts DRBD's own. DRBD dials as soon as it has read the first
+// packet, and must not get through earlier.
+func (s *stream) connectAsFollower(k drbdConnector, first, second *lane) error {
+	c, err := s.dialWhenPeerCalls(k, first)
 	if err != nil {
 		return err
 	}
@@ -104,16 +105,16 @@ func (s *stream) follow(k kernel, first, second *lane) error {
 		c.Close()
 		return err
 	}
-	s.join(first, c)
+	s.attachLocalConn(first, c)
 	if c, err = k.acceptOne(s.ctx, door); err != nil {
 		return err
 	}
-	s.join(second, c)
+	s.attachLocalConn(second, c)
 	return nil
 }
 
-// ring connects to DRBD once the other DRBD has called on a lane.
-func (s *stream) ring(k kernel, l *lane) (*net.TCPConn, error) {
+// dialWhenPeerCalls connects to the local DRBD once data from the other DRBD has arrived on a lane.
+func (s *stream) dialWhenPeerCalls(k drbdConnector, l *lane) (*net.TCPConn, error) {
 	select {
 	case <-l.called:
 		return k.dial(s.ctx)
@@ -122,14 +123,14 @@ func (s *stream) ring(k kernel, l *lane) (*net.TCPConn, error) {
 	}
 }
 
-// lane is a link that waits for its connection to DRBD.
+// lane is a link to the other relay that is waiting for its local connection to DRBD.
 type lane struct {
 	link   *link
-	called chan struct{} // closed when bytes have arrived
+	called chan struct{} // closed when the first bytes have arrived
 	local  chan *net.TCPConn
 }
 
-// newLane reads the link from now on, so that its end is noticed.
+// newLane starts reading the link at once, so that a closed link is noticed early.
 func (s *stream) newLane(from *link) *lane {
 	l := &lane{link: from, called: make(chan struct{}), local: make(chan *net.TCPConn, 1)}
 	context.AfterFunc(s.ctx, from.close)
@@ -144,7 +145,7 @@ func (s *stream) newLane(from *link) *lane {
 		select {
 		case to := <-l.local:
 			if _, err := to.Write(buf[:n]); err == nil {
-				pass(to, from, buf)
+				copyWithBuffer(to, from, buf)
 			}
 		case <-s.ctx.Done():
 		}
@@ -152,18 +153,18 @@ func (s *stream) newLane(from *link) *lane {
 	return l
 }
 
-func (s *stream) join(l *lane, c *net.TCPConn) {
-	_ = c.SetReadBuffer(maxQueued)
+func (s *stream) attachLocalConn(l *lane, c *net.TCPConn) {
+	_ = c.SetReadBuffer(maxQueuedBytes)
 	_ = c.SetLinger(0)
 	context.AfterFunc(s.ctx, func() { c.Close() })
 	l.local <- c
 	s.work.Go(func() {
 		defer s.cancel()
-		pass(l.link, c, make([]byte, bufferSize))
+		copyWithBuffer(l.link, c, make([]byte, bufferSize))
 	})
 }
 
-// pass copies until either side ends. The wrappers keep io from allocating a buffer of its own.
-func pass(to io.Writer, from io.Reader, buf []byte) {
+// copyWithBuffer copies until either side ends. The wrappers hide ReadFrom and WriteTo, which would allocate their own buffer.
+func copyWithBuffer(to io.Writer, from io.Reader, buf []byte) {
 	_, _ = io.CopyBuffer(struct{ io.Writer }{to}, struct{ io.Reader }{from}, buf)
 }

@@ -12,24 +12,24 @@ import (
 )
 
 const (
-	drbdMajor      = 147
-	sectorsWritten = 6 // the index in a block device's stat
+	drbdMajor           = 147
+	sectorsWrittenField = 6 // index of that counter in a block device's stat file
 )
 
-// disk is a mounted file system. It stays open, because syncfs reports the errors since then.
-type disk struct {
+// mountedDisk is an open handle on a mounted file system. It stays open because syncfs reports only the write errors since it was opened.
+type mountedDisk struct {
 	dir     *os.File
-	number  uint64   // of the device
+	number  uint64   // device number
 	device  *os.File // nil if the directory is not on a device of its own
-	flushed string   // what written returned before the last flush
+	flushed string   // the value of writeCounter before the last flush
 }
 
-func openDisk(mount string) (*disk, error) {
-	dir, err := os.OpenFile(filepath.Join(mount, "state"), os.O_RDONLY|unix.O_DIRECTORY, 0) // a file, while nothing is mounted
+func openDisk(mount string) (*mountedDisk, error) {
+	dir, err := os.OpenFile(filepath.Join(mount, "state"), os.O_RDONLY|unix.O_DIRECTORY, 0) // fails while nothing is mounted, because state is then a file
 	if err != nil {
 		return nil, err
 	}
-	d := &disk{dir: dir}
+	d := &mountedDisk{dir: dir}
 	if err := d.openDevice(mount); err != nil {
 		dir.Close()
 		return nil, err
@@ -37,7 +37,7 @@ func openDisk(mount string) (*disk, error) {
 	return d, nil
 }
 
-func (d *disk) openDevice(mount string) error {
+func (d *mountedDisk) openDevice(mount string) error {
 	var own, above unix.Stat_t
 	if err := unix.Fstat(int(d.dir.Fd()), &own); err != nil {
 		return err
@@ -46,7 +46,7 @@ func (d *disk) openDevice(mount string) error {
 		return err
 	}
 	d.number = own.Dev
-	name, err := os.Readlink(d.sysfs())
+	name, err := os.Readlink(d.sysfsPath())
 	if err != nil {
 		return err
 	}
@@ -54,41 +54,41 @@ func (d *disk) openDevice(mount string) error {
 	return err
 }
 
-func (d *disk) sysfs() string {
+func (d *mountedDisk) sysfsPath() string {
 	return fmt.Sprintf("/sys/dev/block/%d:%d", unix.Major(d.number), unix.Minor(d.number))
 }
 
-// written changes with each write to the device; "" = unknown.
-func (d *disk) written() string {
+// writeCounter returns a value that changes with each write to the device, or "" if it is unknown.
+func (d *mountedDisk) writeCounter() string {
 	var buf [512]byte
-	if fields := strings.Fields(string(procfile.Read(buf[:], d.sysfs()+"/stat"))); len(fields) > sectorsWritten {
-		return fields[sectorsWritten]
+	if fields := strings.Fields(string(procfile.Read(buf[:], d.sysfsPath()+"/stat"))); len(fields) > sectorsWrittenField {
+		return fields[sectorsWrittenField]
 	}
 	return ""
 }
 
-// sync leaves an idle device alone, unless mustFlush is set.
-func (d *disk) sync(mustFlush bool) error {
-	// There is no such directory. The attempt writes nothing, but waits while XFS is frozen, which syncfs does not.
+// sync makes all writes to the file system durable. It skips the device flush if nothing was written, unless mustFlush is set.
+func (d *mountedDisk) sync(mustFlush bool) error {
+	// Removing this nonexistent directory writes nothing, but blocks while XFS is frozen. syncfs alone would not block.
 	_ = unix.Unlinkat(int(d.dir.Fd()), ".frozen", unix.AT_REMOVEDIR)
 	if err := unix.Syncfs(int(d.dir.Fd())); err != nil {
 		return os.NewSyscallError("syncfs", err)
 	}
-	// After mere overwrites, XFS has nothing to log, and so does not flush.
-	written := d.written()
+	// Flush the device too: after mere overwrites, XFS has no metadata to log and does not flush it.
+	written := d.writeCounter()
 	if idle := written != "" && written == d.flushed; d.device != nil && (mustFlush || !idle) {
 		if err := d.device.Sync(); err != nil {
 			return err
 		}
 		d.flushed = written
 	}
-	// A deposed node shuts XFS down, and then lets held writes succeed. From then on this fails.
+	// A deposed primary shuts XFS down and then lets blocked writes return. After that this Stat fails, so those writes are not confirmed.
 	_, err := d.dir.Stat()
 	return err
 }
 
-// suspended reports whether DRBD holds the device's requests. It never blocks.
-func (d *disk) suspended() bool {
+// isIOSuspended reports whether DRBD is blocking the device's I/O. It never blocks itself.
+func (d *mountedDisk) isIOSuspended() bool {
 	if unix.Major(d.number) != drbdMajor {
 		return false
 	}
@@ -96,7 +96,7 @@ func (d *disk) suspended() bool {
 	return isSuspended(string(text), unix.Minor(d.number))
 }
 
-// isSuspended reads lines such as " 7: cs:WFConnection ro:Primary/Unknown ds:UpToDate/DUnknown C s-----".
+// isSuspended reads a device's suspend flag from /proc/drbd lines like " 7: cs:WFConnection ro:Primary/Unknown ds:UpToDate/DUnknown C s-----".
 func isSuspended(procDRBD string, minor uint32) bool {
 	for line := range strings.Lines(procDRBD) {
 		if f := strings.Fields(line); len(f) > 0 && f[0] == fmt.Sprint(minor, ":") {

@@ -14,72 +14,72 @@ import (
 )
 
 const (
-	interval = time.Second
-	forEver  = 100 * 365 * 24 * time.Hour
-	// stuckAfter is how long a sync may take without a write to the device. DRBD needs longer to find that its peer is silent.
-	stuckAfter = time.Second
+	syncInterval         = time.Second
+	neverBlockedDuration = 100 * 365 * 24 * time.Hour
+	// stuckSyncThreshold is how long a sync may run without disk writes before writes count as blocked. DRBD takes longer to notice a silent peer.
+	stuckSyncThreshold = time.Second
 )
 
-// Main is the syncer of a system. It takes over the process, and waits for its mount from Ensure.
+// Main runs the syncer process for a system's mirror. It waits for Ensure to send it the mount point.
 func Main(dataDir, system string) error {
 	s := socket(handoff.Dir(dataDir), system)
-	return detached.Run(s, &process{record: recordOf(s), ordered: make(chan struct{})})
+	return detached.Run(s, &syncerProcess{record: sinceFileOf(s), ordered: make(chan struct{})})
 }
 
-// process counts all times as uptime does.
-type process struct {
-	record  record
+// syncerProcess is the state of a running syncer. All its times are durations since boot, as returned by uptime.
+type syncerProcess struct {
+	record  sinceFile
 	begin   sync.Once
-	ordered chan struct{} // closed when mount and since are set
+	ordered chan struct{} // closed once mount and since are set
 	mount   string
-	since   time.Duration // from when on the mount has lost no write; rounds own it
+	since   time.Duration // since when the mount has lost no write; only sync rounds change it
 
-	rounds   wait.Coalesced[time.Duration]
-	disk     atomic.Pointer[disk]
-	askers   atomic.Int32
-	began    atomic.Int64 // the present round; 0 = there is none
-	held     atomic.Bool
-	lastHeld atomic.Int64
+	rounds         wait.Coalesced[time.Duration]
+	disk           atomic.Pointer[mountedDisk]
+	waitingClients atomic.Int32
+	began          atomic.Int64 // start of the running sync round; 0 if none is running
+	held           atomic.Bool
+	lastHeld       atomic.Int64
 }
 
-func (p *process) Obey(o order) {
+func (p *syncerProcess) Obey(o mountOrder) {
 	p.begin.Do(func() {
 		p.mount = o.Mount
 		var known bool
 		if p.since, known = p.record.read(); !known {
-			p.beginAnew()
+			p.resetConfirmedSince()
 		}
 		close(p.ordered)
-		go p.syncByClock()
-		go p.watchHolds()
+		go p.syncPeriodically()
+		go p.watchForBlockedWrites()
 	})
 }
 
-// Trouble has nothing to add to what the disk's driver sees.
-func (p *process) Trouble() string { return "" }
+// Trouble implements detached.Service. The syncer has no problems to report beyond those that DRBD shows.
+func (p *syncerProcess) Trouble() string { return "" }
 
-func (p *process) beginAnew() {
+func (p *syncerProcess) resetConfirmedSince() {
 	p.since = uptime()
 	p.record.write(p.since)
 }
 
-func (p *process) syncByClock() {
-	for tick := time.Tick(interval); ; <-tick {
-		_, _ = p.rounds.Join(context.Background(), p.round) // round remembers a failure
+func (p *syncerProcess) syncPeriodically() {
+	for tick := time.Tick(syncInterval); ; <-tick {
+		_, _ = p.rounds.Join(context.Background(), p.syncOnce) // syncOnce records a failure itself
 	}
 }
 
-// round syncs once. The kernel reports a lost write only once, so a failure counts against all that was written before it.
-func (p *process) round() (since time.Duration, err error) {
+// syncOnce runs one sync. The kernel reports a lost write only once, so after a failure no earlier write is ever confirmed.
+func (p *syncerProcess) syncOnce() (since time.Duration, err error) {
 	p.began.Store(int64(uptime()))
 	defer p.began.Store(0)
 	if err = p.sync(); err != nil {
-		p.beginAnew()
+		p.resetConfirmedSince()
 	}
 	return p.since, err
 }
 
-func (p *process) sync() error {
+func (p *syncerProcess) sync() error {
 	if p.disk.Load() == nil {
 		d, err := openDisk(p.mount)
 		if err != nil {
@@ -87,17 +87,17 @@ func (p *process) sync() error {
 		}
 		p.disk.Store(d)
 	}
-	return p.disk.Load().sync(p.askers.Load() > 0) // a deposed disk must confirm nothing, even if it is idle
+	return p.disk.Load().sync(p.waitingClients.Load() > 0) // flush if a client is waiting: a deposed primary must confirm nothing, even if it is idle
 }
 
-func (p *process) watchHolds() {
+func (p *syncerProcess) watchForBlockedWrites() {
 	before := ""
-	for range time.Tick(heartbeat) {
+	for range time.Tick(heartbeatInterval) {
 		began := time.Duration(p.began.Load())
-		held := began != 0 && uptime()-began > stuckAfter
+		held := began != 0 && uptime()-began > stuckSyncThreshold
 		if d := p.disk.Load(); d != nil {
-			written := d.written()
-			held = held && written == before || d.suspended()
+			written := d.writeCounter()
+			held = held && written == before || d.isIOSuspended()
 			before = written
 		}
 		if held || p.held.Load() {
@@ -107,26 +107,26 @@ func (p *process) watchHolds() {
 	}
 }
 
-func (p *process) flowingFor() time.Duration {
+func (p *syncerProcess) timeSinceWritesBlocked() time.Duration {
 	if p.held.Load() {
 		return 0
 	}
 	if last := p.lastHeld.Load(); last != 0 {
 		return uptime() - time.Duration(last)
 	}
-	return forEver
+	return neverBlockedDuration
 }
 
-func (p *process) Serve(c *net.UnixConn) {
+func (p *syncerProcess) Serve(c *net.UnixConn) {
 	<-p.ordered
 	for question := make([]byte, 1); ; {
 		_, err := c.Read(question)
 		switch {
 		case err != nil:
-		case question[0] == askSync:
-			err = p.confirm(c)
-		case question[0] == askHeld:
-			err = send(c, reply{replyFlowing, p.flowingFor()})
+		case question[0] == requestSync:
+			err = p.syncAndReply(c)
+		case question[0] == requestLastBlocked:
+			err = sendReply(c, reply{replyNotBlockedFor, p.timeSinceWritesBlocked()})
 		default:
 			return
 		}
@@ -136,14 +136,14 @@ func (p *process) Serve(c *net.UnixConn) {
 	}
 }
 
-func (p *process) confirm(c net.Conn) error {
-	p.askers.Add(1)
-	defer p.askers.Add(-1)
+func (p *syncerProcess) syncAndReply(c net.Conn) error {
+	p.waitingClients.Add(1)
+	defer p.waitingClients.Add(-1)
 	ctx, cancel := context.WithCancel(context.Background())
 	defer cancel()
 	result := make(chan reply, 1)
 	go func() {
-		if since, err := p.rounds.Join(ctx, p.round); err == nil {
+		if since, err := p.rounds.Join(ctx, p.syncOnce); err == nil {
 			result <- reply{replySynced, uptime() - since}
 		} else {
 			result <- reply{Kind: replyFailed}
@@ -152,13 +152,13 @@ func (p *process) confirm(c net.Conn) error {
 	for {
 		select {
 		case r := <-result:
-			return send(c, r)
-		case <-time.After(heartbeat):
-			if err := send(c, reply{Kind: replyWaiting}); err != nil {
+			return sendReply(c, r)
+		case <-time.After(heartbeatInterval):
+			if err := sendReply(c, reply{Kind: replyWaiting}); err != nil {
 				return err
 			}
 		}
 	}
 }
 
-func send(c net.Conn, r reply) error { return binary.Write(c, binary.BigEndian, r) }
+func sendReply(c net.Conn, r reply) error { return binary.Write(c, binary.BigEndian, r) }

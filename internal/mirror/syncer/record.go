@@ -13,13 +13,13 @@ import (
 	"github.com/isonomia-mesh/isonomia/internal/mirror/detached"
 )
 
-// record is the file that tells a syncer's successor since when the mount has lost no write. It has the id of the boot, and the
-// uptime. Without it the successor counts from its own start, which is safe.
-type record string
+// sinceFile is the path of a file that tells a restarted syncer since when the mount has lost no write. It holds the boot id and an uptime. Without
+// it, the new syncer counts from its own start, which is safe.
+type sinceFile string
 
-func recordOf(s detached.Socket) record { return record(s.Path() + ".since") }
+func sinceFileOf(s detached.Socket) sinceFile { return sinceFile(s.Path() + ".since") }
 
-func (r record) read() (since time.Duration, ok bool) {
+func (r sinceFile) read() (since time.Duration, ok bool) {
 	text, _ := os.ReadFile(string(r))
 	digits, sameBoot := bytes.CutPrefix(text, bootID())
 	digits, whole := bytes.CutSuffix(digits, []byte("\n"))
@@ -27,12 +27,12 @@ func (r record) read() (since time.Duration, ok bool) {
 	return time.Duration(n), sameBoot && whole && err == nil
 }
 
-func (r record) write(since time.Duration) {
+func (r sinceFile) write(since time.Duration) {
 	_ = os.WriteFile(string(r), fmt.Appendf(bootID(), "%d\n", since), 0o600)
 }
 
-func (r record) remove() error {
-	// On a disk that has turned read-only, nothing is mounted again in this boot.
+func (r sinceFile) remove() error {
+	// Ignore EROFS: once the disk has turned read-only, no mirror is mounted again before a reboot.
 	if err := os.Remove(string(r)); !errors.Is(err, os.ErrNotExist) && !errors.Is(err, unix.EROFS) {
 		return err
 	}
@@ -46,6 +46,6 @@ func bootID() []byte {
 
 func uptime() time.Duration {
 	var now unix.Timespec
-	_ = unix.ClockGettime(unix.CLOCK_MONOTONIC, &now) // every kernel has it
+	_ = unix.ClockGettime(unix.CLOCK_MONOTONIC, &now) // every kernel has this clock
 	return time.Duration(now.Nano())
 }

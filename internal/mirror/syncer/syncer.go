@@ -1,4 +1,5 @@
-// Package syncer syncs a mirrored file system by the clock and for the ingress, in a process of its own. See DESIGN.md.
+// Package syncer makes writes to a mirrored disk durable: every second, and whenever the ingress asks before it releases a response. It runs as a
+// separate process. See DESIGN.md.
 package syncer
 
 import (
@@ -12,11 +13,10 @@ import (
 	"github.com/isonomia-mesh/isonomia/internal/net/handoff"
 )
 
-// Command is the hidden command that calls Main with its two arguments.
+// Command is the name of the hidden isonomia subcommand that calls Main with its two arguments.
 const Command = "mirror-syncer"
 
-// order is what Ensure tells the process.
-type order struct {
+type mountOrder struct {
 	Mount string `json:"mount"`
 }
 
@@ -24,7 +24,7 @@ func socket(proxyDir, system string) detached.Socket {
 	return detached.Socket{Dir: proxyDir, Kind: "syncer", Tag: detached.TagOf(system)}
 }
 
-// Ensure starts the syncer of a mounted disk, unless it runs. It does not wait for the disk.
+// Ensure starts the syncer for a mounted disk, unless it is already running. It never waits for the disk.
 func Ensure(ctx context.Context, dataDir, system, mount string) error {
 	dataDir, err := filepath.Abs(dataDir)
 	if err != nil {
@@ -33,15 +33,15 @@ func Ensure(ctx context.Context, dataDir, system, mount string) error {
 	if mount, err = filepath.Abs(mount); err != nil {
 		return err
 	}
-	return socket(handoff.Dir(dataDir), system).Ensure(ctx, order{mount}, Command, dataDir, system)
+	return socket(handoff.Dir(dataDir), system).Ensure(ctx, mountOrder{mount}, Command, dataDir, system)
 }
 
-// Kill ends the syncer and does not wait. Nothing that was written before is confirmed afterwards, not by a later syncer either.
-// It must precede every unmount, even if no syncer runs.
+// Kill kills the syncer without waiting. No write made before is confirmed afterwards, not even by a later syncer. Call it before every unmount, even
+// if no syncer is running.
 func Kill(dataDir, system string) error {
 	s := socket(handoff.Dir(dataDir), system)
-	killErr := s.Kill() // the record goes in any case: without it, nothing is confirmed
-	return errors.Join(recordOf(s).remove(), killErr)
+	killErr := s.Kill() // remove the file even if the kill failed, so that no earlier write is confirmed
+	return errors.Join(sinceFileOf(s).remove(), killErr)
 }
 
 // Dial connects to the syncer of a system on this node, for Sync and Held.
@@ -53,14 +53,14 @@ func Dial(proxyDir, system string) (net.Conn, error) {
 	return c, nil
 }
 
-// LastHeld is Held for a system on this node. Without a syncer that answers at once, it returns the zero time.
+// LastHeld returns when writes to a system's mirror on this node were last blocked. It returns the zero time if no syncer answers promptly.
 func LastHeld(dataDir, system string) (last time.Time) {
 	c, err := Dial(handoff.Dir(dataDir), system)
 	if err != nil {
 		return last
 	}
 	defer c.Close()
-	defer time.AfterFunc(heartbeat, func() { c.Close() }).Stop()
+	defer time.AfterFunc(heartbeatInterval, func() { c.Close() }).Stop()
 	last, _ = Held(c)
 	return last
 }

@@ -7,20 +7,20 @@ import (
 	"time"
 )
 
-// A question is one byte. A reply is one byte and a duration, in nanoseconds as eight bytes, big-endian. A connection takes one
-// question after another. Its ends may be of different releases.
+// In the syncer's protocol, a request is one byte, and a reply is one byte plus a duration (nanoseconds, 8 bytes, big-endian). A connection carries
+// one request at a time. Client and syncer may be of different releases.
 const (
-	askSync = 's'
-	askHeld = 'h'
+	requestSync        = 's'
+	requestLastBlocked = 'h'
 
-	replyWaiting = '.' // each heartbeat, before one of the next two
-	replySynced  = '+' // for how long the mount has lost no write
-	replyFailed  = '-'
-	replyFlowing = 'f' // for how long writes have not been held
+	replyWaiting       = '.' // sent at each heartbeat, until replySynced or replyFailed follows
+	replySynced        = '+' // carries how long the mount has lost no write
+	replyFailed        = '-'
+	replyNotBlockedFor = 'f' // carries how long writes have not been blocked
 
-	heartbeat = 500 * time.Millisecond
-	// maxSilence finds a syncer that was killed while it waited for the disk: its connections stay open.
-	maxSilence = 5 * time.Second
+	heartbeatInterval = 500 * time.Millisecond
+	// maxReplySilence detects a syncer that was killed while blocked on the disk, because its connections then stay open.
+	maxReplySilence = 5 * time.Second
 )
 
 type reply struct {
@@ -28,24 +28,26 @@ type reply struct {
 	For  time.Duration
 }
 
-// ErrFailed says that writes may be lost. After any other error of Sync it makes sense to ask again.
+// ErrFailed means that writes may have been lost. After any other error, Sync can be retried.
 var ErrFailed = errors.New("the mirrored disk could not be synced")
 
-// Sync waits for a sync that begins after this call, for as long as the syncer lives. It confirms what was written between since
-// and the call. Earlier writes may have gone to another mount, or been lost in a failure.
-func Sync(c net.Conn) (since time.Time, err error) { return ask(c, askSync, replySynced) }
+// Sync waits for a sync that starts after this call, for as long as the syncer is alive. It confirms the writes made between since and the call.
+// Earlier writes may have gone to another mount, or been lost in a failure.
+func Sync(c net.Conn) (since time.Time, err error) { return request(c, requestSync, replySynced) }
 
-// Held returns when the disk last held writes: now while it does, and long ago if it never did.
-func Held(c net.Conn) (last time.Time, err error) { return ask(c, askHeld, replyFlowing) }
+// Held returns when writes to the disk were last blocked: now if they still are, and long ago if they never were.
+func Held(c net.Conn) (last time.Time, err error) {
+	return request(c, requestLastBlocked, replyNotBlockedFor)
+}
 
-// ask compares no clocks. The reply's delay can only make the result later.
-func ask(c net.Conn, question, expected byte) (time.Time, error) {
+// request sends a request, and converts the reply's duration to a local time. So no clocks are compared, and a delay only makes the result later.
+func request(c net.Conn, question, expected byte) (time.Time, error) {
 	if _, err := c.Write([]byte{question}); err != nil {
 		return time.Time{}, err
 	}
 	r := reply{Kind: replyWaiting}
 	for r.Kind == replyWaiting {
-		_ = c.SetReadDeadline(time.Now().Add(maxSilence))
+		_ = c.SetReadDeadline(time.Now().Add(maxReplySilence))
 		if err := binary.Read(c, binary.BigEndian, &r); err != nil {
 			return time.Time{}, err
 		}

@@ -9,41 +9,42 @@ import (
 	"time"
 )
 
-// Entry is one request. It has no query string, cookie or password.
+// Entry is the log record of one HTTP request. It contains no query string, cookie or password.
 type Entry struct {
 	Time     time.Time     `json:"time"`     // when the request's header had arrived
 	Duration time.Duration `json:"duration"` // from Time to the end of the response
 	ID       string        `json:"id"`       // the X-Request-Id that the service and the client got
 	Client   netip.Addr    `json:"client"`
-	User     string        `json:"user,omitempty"` // who passed basic authentication
+	User     string        `json:"user,omitempty"` // the user name, if the request passed basic authentication
 	Protocol string        `json:"protocol"`       // such as HTTP/2.0
 	TLS      bool          `json:"tls,omitempty"`
 	Method   string        `json:"method"`
 	Host     string        `json:"host"`
 	Path     string        `json:"path"`
 	Status   int           `json:"status"`
-	// RequestBytes were read from the request's body, and ResponseBytes were written to the response's. Headers, chunk sizes, frames of
-	// HTTP/2 and 3, and TLS do not count. After an upgrade, as to WebSocket, every byte of the new protocol counts.
+	// RequestBytes and ResponseBytes count only the bodies, without headers, chunk sizes, HTTP/2 and HTTP/3 framing, or TLS. After an upgrade, such
+	// as to WebSocket, every byte of the new protocol counts.
 	RequestBytes  int64   `json:"request_bytes"`
 	ResponseBytes int64   `json:"response_bytes"`
 	UserAgent     string  `json:"user_agent,omitempty"`
 	System        string  `json:"system,omitempty"`
-	Site          string  `json:"site,omitempty"` // the first host of its ingress
+	Site          string  `json:"site,omitempty"` // the first host name of the ingress that served the request
 	Service       string  `json:"service,omitempty"`
 	Upstream      string  `json:"upstream,omitempty"` // the id of the node that got the request
 	Retries       int     `json:"retries,omitempty"`
 	Failure       Failure `json:"failure,omitempty"`
-	// Wait is how long it was the service's turn, until its response began or the client left. The time in the queue of
-	// max_requests counts, and the time in which the client sent does not.
+	// Wait is how long the request waited for the service, until the response began or the client left. It includes time in the max_requests queue,
+	// and excludes the time that the client took to send the body.
 	Wait time.Duration `json:"wait,omitempty"`
-	// Occupied is how long the instance waited for the client to send a body that was not spooled.
+	// Occupied is how long the instance was tied up waiting for the client to send a body that the ingress did not buffer.
 	Occupied time.Duration `json:"-"`
-	// Page says that a browser has navigated to it. MayWait says that the model expects its path to be slow.
+	// Page means that the request was a browser navigation. MayWait means that the path is configured with a long timeout, so slow responses are
+	// expected.
 	Page    bool `json:"-"`
 	MayWait bool `json:"-"`
 }
 
-// StatusClientLeft is the status of a request whose client left before the response began. The number is nginx's.
+// StatusClientLeft is logged for a request whose client disconnected before the response began. nginx uses the same number.
 const StatusClientLeft = 499
 
 // Failure says why the ingress refused a request or a connection, or why a response is incomplete.
@@ -69,7 +70,7 @@ const (
 	ClientTimeout   Failure = "client-timeout"
 )
 
-// Failures of connections. They are counted, but have no entry.
+// Failures of connections. They are counted, but get no log entry.
 const (
 	NoCertificate      Failure = "no-certificate"
 	TooManyConnections Failure = "too-many-connections"

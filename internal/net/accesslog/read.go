@@ -12,28 +12,28 @@ import (
 	"time"
 )
 
-// MaxRead is the most entries that Read returns.
+// MaxRead is the maximum number of entries that Read returns.
 const MaxRead = 10_000
 
-// Query selects entries. An empty field selects all.
+// Query selects log entries. An empty field matches all entries.
 type Query struct {
 	System    string
-	Host      string // an entry's Host or Site
+	Host      string // matches an entry's Host or Site
 	Service   string
 	MinStatus int
 	Since     time.Time // requests that ended at this time or later
-	After     Cursor    // entries that were written after the Read that returned it
-	Limit     int       // only the last so many
-	// SlowerThan goes by Entry.Wait, so a long upload, download or WebSocket is not slow.
+	After     Cursor    // only entries written after the Read that returned this cursor
+	Limit     int       // return only this many of the newest entries
+	// SlowerThan is compared with Entry.Wait, so a long upload, download or WebSocket does not count as slow.
 	SlowerThan time.Duration
 }
 
-// Cursor is a position in a log: a segment's number, and below it an offset.
+// Cursor is a position in the log: the segment number in the high bits, and the byte offset in the low bits.
 type Cursor int64
 
 const offsetBits = 24
 
-// Read returns the last entries that match, in the order in which their requests ended, and the end of the log.
+// Read returns the newest entries that match q, in the order in which their requests ended, and a cursor for the end of the log.
 func Read(dir string, q Query) (entries []Entry, end Cursor, err error) {
 	numbers, err := segments(dir)
 	if err != nil {
@@ -47,16 +47,16 @@ func Read(dir string, q Query) (entries []Entry, end Cursor, err error) {
 		start := Cursor(n) << offsetBits
 		from := max(start, q.After)
 		lines, written, err := readLines(dir, n, int64(from-start))
-		if errors.Is(err, fs.ErrNotExist) { // a writer has just removed it
+		if errors.Is(err, fs.ErrNotExist) { // a writer has just deleted this old segment
 			break
 		} else if err != nil {
 			return nil, 0, fmt.Errorf("read the access log: %w", err)
 		}
 		end = max(end, from+Cursor(len(lines)))
-		if written.Add(time.Second).Before(q.Since) { // the clock of files is coarse
+		if written.Add(time.Second).Before(q.Since) { // one second of slack, because file timestamps are coarse
 			break
 		}
-		if entries = q.collect(entries, lines); len(entries) == q.Limit || q.After >= start {
+		if entries = q.appendMatches(entries, lines); len(entries) == q.Limit || q.After >= start {
 			break
 		}
 	}
@@ -64,9 +64,9 @@ func Read(dir string, q Query) (entries []Entry, end Cursor, err error) {
 	return entries, end, nil
 }
 
-// readLines returns the whole lines of a segment from an offset on, and when it was last written.
+// readLines returns the complete lines of a segment from offset onwards, and the segment's modification time.
 func readLines(dir string, n int, offset int64) ([]byte, time.Time, error) {
-	f, err := os.OpenInRoot(dir, segmentPath("", n)) // the reader has more rights than the writer
+	f, err := os.OpenInRoot(dir, segmentPath("", n)) // follows no symlink out of dir, because the reader has more privileges than the writer
 	if err != nil {
 		return nil, time.Time{}, err
 	}
@@ -82,14 +82,14 @@ func readLines(dir string, n int, offset int64) ([]byte, time.Time, error) {
 	return data[:bytes.LastIndexByte(data, '\n')+1], info.ModTime(), nil
 }
 
-// collect appends the entries of lines that match, the last first. It skips lines that a crash or a full disk has cut.
-func (q Query) collect(entries []Entry, lines []byte) []Entry {
+// appendMatches appends the entries in lines that match q, newest first. It skips lines that a crash or a full disk has truncated.
+func (q Query) appendMatches(entries []Entry, lines []byte) []Entry {
 	system, host, service := []byte(q.System), []byte(q.Host), []byte(q.Service)
 	for len(lines) > 0 && len(entries) < q.Limit {
 		start := bytes.LastIndexByte(lines[:len(lines)-1], '\n') + 1
 		line := lines[start:]
 		lines = lines[:start]
-		if !bytes.Contains(line, system) || !bytes.Contains(line, host) || !bytes.Contains(line, service) { // far cheaper than parsing
+		if !bytes.Contains(line, system) || !bytes.Contains(line, host) || !bytes.Contains(line, service) { // this substring test is far cheaper than parsing the JSON
 			continue
 		}
 		var e Entry

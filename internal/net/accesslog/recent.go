@@ -9,52 +9,52 @@ import (
 	"github.com/isonomia-mesh/isonomia/model/health"
 )
 
-// The types in which a proxy is asked for its recent requests.
+// The request and response types for asking a proxy about its recent requests.
 type (
 	TallyQuery = health.TallyQuery
 	Tallies    = health.Tallies
 )
 
 const (
-	// recentStep is the resolution of Recent. A trial has only a second or two of requests.
-	recentStep = 250 * time.Millisecond
-	// gaveUpAfter is from when on a client that left counts: as unanswered, and as failed if it has reached no instance.
-	gaveUpAfter = 2 * time.Second
+	// bucketDuration is the time resolution of Recent. It is fine because an update's observation period may see only a second or two of requests.
+	bucketDuration = 250 * time.Millisecond
+	// A client that disconnects after abandonThreshold or later counts as unanswered, and also as failed if it has reached no instance.
+	abandonThreshold = 2 * time.Second
 )
 
-// Recent remembers how the requests of the last health.TallySpan have ended, and which ones wait. The zero value is ready.
+// Recent counts the outcomes of the requests of the last health.TallySpan, and tracks the requests that still wait. The zero value is ready to use.
 type Recent struct {
 	mu      sync.Mutex
-	steps   map[destination][]step // the oldest first; only those with requests
-	waiting map[Waiter]destination
+	buckets map[tallyKey][]tallyBucket // oldest first; only buckets that had requests
+	waiting map[Waiter]tallyKey
 }
 
 // Waiter is a request whose response has not begun.
 type Waiter interface {
-	// Waited returns for how long it has been the service's turn; 0 while the client sends.
+	// Waited returns how long the request has waited for the service, or 0 while the client is still sending.
 	Waited() time.Duration
-	// Occupying returns Entry.Occupied so far while the upload is in progress, and 0 after it.
+	// Occupying returns how long the running upload has tied up the instance so far (see Entry.Occupied), or 0 once the upload has ended.
 	Occupying() time.Duration
-	// IsPage returns Entry.Page.
+	// IsPage reports whether the request is a browser navigation (see Entry.Page).
 	IsPage() bool
 }
 
-type destination struct{ system, service, upstream string }
+type tallyKey struct{ system, service, upstream string }
 
-type step struct {
+type tallyBucket struct {
 	began time.Time
 	health.Tally
 }
 
-// Count notes a request that has just ended.
+// Count records a request that has just ended.
 func (r *Recent) Count(e *Entry, now time.Time) {
-	stranded := e.Status == StatusClientLeft && e.Upstream == "" && e.Duration >= gaveUpAfter
+	stranded := e.Status == StatusClientLeft && e.Upstream == "" && e.Duration >= abandonThreshold
 	if e.Service == "" || e.Status == StatusClientLeft && !stranded {
 		return
 	}
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	last := r.current(destination{e.System, e.Service, e.Upstream}, now)
+	last := r.currentBucket(tallyKey{e.System, e.Service, e.Upstream}, now)
 	last.Tally = last.Plus(tallyOf(e, stranded))
 }
 
@@ -67,11 +67,11 @@ func tallyOf(e *Entry, stranded bool) health.Tally {
 		t.Refused = 1
 	case stranded || health.IsServerError(e.Status):
 		t.Failed = 1
-	case isLate && e.Wait >= health.HangsAfter && !e.Page && e.Path != "/" && !isFile(e.Path):
+	case isLate && e.Wait >= health.HangsAfter && !e.Page && e.Path != "/" && !isStaticFile(e.Path):
 		t.Polls = 1
 	case isLate:
 		t.Slow = 1
-	case isFile(e.Path):
+	case isStaticFile(e.Path):
 		t.Files = 1
 	}
 	if e.Page && t.Failed+t.Files == 0 {
@@ -83,8 +83,8 @@ func tallyOf(e *Entry, stranded bool) health.Tally {
 	return t
 }
 
-// isFile reports whether a path looks like one that a program serves without its database.
-func isFile(name string) bool {
+// isStaticFile reports whether a path looks like a static asset, which an application can serve without its database.
+func isStaticFile(name string) bool {
 	switch path.Ext(name) {
 	case ".css", ".js", ".mjs", ".map", ".png", ".jpg", ".jpeg", ".gif", ".webp", ".avif", ".svg", ".ico", ".woff", ".woff2", ".ttf", ".txt":
 		return true
@@ -92,102 +92,102 @@ func isFile(name string) bool {
 	return false
 }
 
-// unanswered is the Tally of one request that has waited in vain.
-func unanswered(w Waiter) health.Tally {
+// unansweredTally returns the Tally for one request that got no response in time.
+func unansweredTally(w Waiter) health.Tally {
 	if w.IsPage() {
 		return health.Tally{Unanswered: 1, HungPages: 1}
 	}
 	return health.Tally{Unanswered: 1}
 }
 
-// Begin notes that a request waits for a service, until End.
+// Begin records that a request has started waiting for a service. The caller must call End.
 func (r *Recent) Begin(w Waiter, system, service string) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	if r.waiting == nil {
-		r.waiting = map[Waiter]destination{}
+		r.waiting = map[Waiter]tallyKey{}
 	}
-	r.waiting[w] = destination{system: system, service: service}
+	r.waiting[w] = tallyKey{system: system, service: service}
 }
 
-// End notes that a request waits no more. left says that its client has gone.
+// End records that a request has stopped waiting. left means that its client has disconnected.
 func (r *Recent) End(w Waiter, left bool, now time.Time) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	if left && w.Waited() >= gaveUpAfter {
-		last := r.current(r.waiting[w], now)
-		last.Tally = last.Plus(unanswered(w))
+	if left && w.Waited() >= abandonThreshold {
+		last := r.currentBucket(r.waiting[w], now)
+		last.Tally = last.Plus(unansweredTally(w))
 	}
 	delete(r.waiting, w)
 }
 
-// NoVerdict notes that a request for a service has got none from its forward authentication. left says that its client has gone.
+// NoVerdict records that the forward-auth server gave no decision on a request for service. left means that the client has disconnected.
 func (r *Recent) NoVerdict(e *Entry, service string, left bool, now time.Time) {
-	if wasImpatient := left && now.Sub(e.Time) < gaveUpAfter; wasImpatient || service == "" {
+	if wasImpatient := left && now.Sub(e.Time) < abandonThreshold; wasImpatient || service == "" {
 		return
 	}
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	r.current(destination{system: e.System, service: service}, now).NoVerdict++
+	r.currentBucket(tallyKey{system: e.System, service: service}, now).NoVerdict++
 }
 
-// current returns the step in which a request counts now. r.mu is held.
-func (r *Recent) current(to destination, now time.Time) *step {
-	steps, known := r.steps[to]
+// currentBucket returns the bucket in which to count a request that ends now. The caller must hold r.mu.
+func (r *Recent) currentBucket(to tallyKey, now time.Time) *tallyBucket {
+	steps, known := r.buckets[to]
 	if !known {
-		r.forget(now)
+		r.dropExpired(now)
 	}
-	if len(steps) == 0 || now.Sub(steps[len(steps)-1].began) >= recentStep {
-		steps = append(unexpired(steps, now), step{began: now})
-		r.steps[to] = steps
+	if len(steps) == 0 || now.Sub(steps[len(steps)-1].began) >= bucketDuration {
+		steps = append(unexpiredBuckets(steps, now), tallyBucket{began: now})
+		r.buckets[to] = steps
 	}
 	return &steps[len(steps)-1]
 }
 
-// forget drops the destinations that have had no request for long. r.mu is held.
-func (r *Recent) forget(now time.Time) {
-	if r.steps == nil {
-		r.steps = map[destination][]step{}
+// dropExpired deletes the destinations that have had no request within health.TallySpan. The caller must hold r.mu.
+func (r *Recent) dropExpired(now time.Time) {
+	if r.buckets == nil {
+		r.buckets = map[tallyKey][]tallyBucket{}
 	}
-	for to, steps := range r.steps {
-		if len(unexpired(steps[len(steps)-1:], now)) == 0 {
-			delete(r.steps, to)
+	for to, steps := range r.buckets {
+		if len(unexpiredBuckets(steps[len(steps)-1:], now)) == 0 {
+			delete(r.buckets, to)
 		}
 	}
 }
 
-func unexpired(steps []step, now time.Time) []step {
+func unexpiredBuckets(steps []tallyBucket, now time.Time) []tallyBucket {
 	for len(steps) > 0 && now.Sub(steps[0].began) > health.TallySpan {
 		steps = steps[1:]
 	}
 	return steps
 }
 
-// Tally answers a query.
+// Tally sums the recent and the still waiting requests that match q, by service and age.
 func (r *Recent) Tally(q TallyQuery, now time.Time) Tallies {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	matches := func(wanted, have string) bool { return wanted == "" || wanted == have }
-	asked := func(to destination) bool {
+	asked := func(to tallyKey) bool {
 		return matches(q.System, to.system) && matches(q.Service, to.service) && matches(q.Upstream, to.upstream)
 	}
 	all := Tallies{}
-	add := func(to destination, age time.Duration, t health.Tally) {
+	add := func(to tallyKey, age time.Duration, t health.Tally) {
 		if period, _ := slices.BinarySearch(q.Ages, age); period < len(q.Ages) {
 			all.Add(to.system, to.service, len(q.Ages), period, t)
 		}
 	}
-	for to, steps := range r.steps {
+	for to, steps := range r.buckets {
 		if !asked(to) {
 			continue
 		}
-		for _, s := range unexpired(steps, now) {
+		for _, s := range unexpiredBuckets(steps, now) {
 			add(to, now.Sub(s.began), s.Tally)
 		}
 	}
 	for w, to := range r.waiting {
 		if overdue := w.Waited() - health.HangsAfter; overdue >= 0 && asked(to) {
-			add(to, overdue, unanswered(w))
+			add(to, overdue, unansweredTally(w))
 		}
 		if w.Occupying() >= health.SlowAfter && asked(to) {
 			add(to, 0, health.Tally{SlowUploads: 1})
@@ -196,7 +196,7 @@ func (r *Recent) Tally(q TallyQuery, now time.Time) Tallies {
 	return all
 }
 
-// IsAbandoned reports whether the client has waited for the service in vain, and left.
+// IsAbandoned reports whether the client gave up after a long wait for the service.
 func (e *Entry) IsAbandoned() bool {
-	return e.Status == StatusClientLeft && e.Wait >= gaveUpAfter && !e.MayWait
+	return e.Status == StatusClientLeft && e.Wait >= abandonThreshold && !e.MayWait
 }

@@ -10,16 +10,18 @@ import (
 )
 
 const (
-	// MaxSize is how much of the disk a log takes. Each segment may exceed its share by one batch for each writer.
-	MaxSize      = keptSegments * segmentSize
-	segmentSize  = 4 << 20
-	keptSegments = 16
-	segmentName  = "access.%09d.log"
+	// MaxSize is the disk space in bytes that a log may take. Each segment may exceed its share by one batch per writer.
+	MaxSize           = keptSegments * segmentSize
+	segmentSize       = 4 << 20
+	keptSegments      = 16
+	segmentNameFormat = "access.%09d.log"
 )
 
-func segmentPath(dir string, n int) string { return filepath.Join(dir, fmt.Sprintf(segmentName, n)) }
+func segmentPath(dir string, n int) string {
+	return filepath.Join(dir, fmt.Sprintf(segmentNameFormat, n))
+}
 
-// segments returns the numbers of a log's segments, oldest first.
+// listSegments returns the numbers of the log's segment files, oldest first.
 func segments(dir string) ([]int, error) {
 	files, err := os.ReadDir(dir)
 	if errors.Is(err, fs.ErrNotExist) {
@@ -28,7 +30,7 @@ func segments(dir string) ([]int, error) {
 	var numbers []int
 	for _, f := range files {
 		var n int
-		if _, err := fmt.Sscanf(f.Name(), segmentName, &n); err == nil && f.Type().IsRegular() && f.Name() == fmt.Sprintf(segmentName, n) {
+		if _, err := fmt.Sscanf(f.Name(), segmentNameFormat, &n); err == nil && f.Type().IsRegular() && f.Name() == fmt.Sprintf(segmentNameFormat, n) {
 			numbers = append(numbers, n)
 		}
 	}

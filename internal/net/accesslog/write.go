@@ -13,13 +13,13 @@ import (
 )
 
 const (
-	flushDelay = 100 * time.Millisecond
-	maxPending = 8192 // entries that wait for the disk
-	batchSize  = 256 << 10
-	maxText    = 1024 // of a field that the client chooses
+	flushDelay    = 100 * time.Millisecond
+	maxPending    = 8192 // entries that may wait to be written
+	batchBytes    = 256 << 10
+	maxFieldBytes = 1024 // longer client-supplied fields are truncated
 )
 
-// Writer appends to a log. It has no goroutine and no open file while nothing is added.
+// Writer appends entries to a log. While it is idle, it has no goroutine and no open file.
 type Writer struct {
 	dir     string
 	log     *slog.Logger
@@ -28,7 +28,7 @@ type Writer struct {
 	mu      sync.Mutex // guards pending
 	pending []Entry
 
-	flushing sync.Mutex // guards the rest; taken before mu
+	flushing sync.Mutex // guards the fields below; must be locked before mu
 	spare    []Entry
 	lines    bytes.Buffer
 	failing  bool
@@ -37,11 +37,11 @@ type Writer struct {
 // NewWriter returns a writer for the log in dir, which it creates with the first entry.
 func NewWriter(dir string, log *slog.Logger) *Writer { return &Writer{dir: dir, log: log} }
 
-// Add queues an entry. It never waits for the disk: if too many entries do, it drops this one.
+// Add queues an entry for writing. It never blocks on the disk: if the queue is full, it drops the entry.
 func (w *Writer) Add(e Entry) {
 	for _, text := range [...]*string{&e.ID, &e.Method, &e.Host, &e.Path, &e.UserAgent} {
-		if len(*text) > maxText {
-			*text = (*text)[:maxText] + "..."
+		if len(*text) > maxFieldBytes {
+			*text = (*text)[:maxFieldBytes] + "..."
 		}
 	}
 	w.mu.Lock()
@@ -76,7 +76,7 @@ func (w *Writer) Flush() {
 	for rest := entries; len(rest) > 0; {
 		w.lines.Reset()
 		n := 0
-		for ; n < len(rest) && w.lines.Len() < batchSize; n++ {
+		for ; n < len(rest) && w.lines.Len() < batchBytes; n++ {
 			_ = encoder.Encode(&rest[n]) // fails only after the year 9999
 		}
 		err := appendLines(w.dir, w.lines.Bytes())
@@ -90,7 +90,7 @@ func (w *Writer) Flush() {
 	}
 }
 
-// appendLines uses one write, which the kernel does not mix with another process's.
+// appendLines appends to the current segment with a single write, which the kernel does not interleave with another process's write.
 func appendLines(dir string, lines []byte) error {
 	path, size, err := currentSegment(dir)
 	if err != nil {
@@ -101,14 +101,14 @@ func appendLines(dir string, lines []byte) error {
 		return err
 	}
 	var last [1]byte
-	if n, _ := f.ReadAt(last[:], size-1); n == 1 && last[0] != '\n' { // a cut line must not spoil the next
+	if n, _ := f.ReadAt(last[:], size-1); n == 1 && last[0] != '\n' { // end a truncated last line, so that it does not corrupt the next entry
 		lines = slices.Insert(lines, 0, '\n')
 	}
 	_, err = f.Write(lines)
 	return errors.Join(err, f.Close())
 }
 
-// currentSegment returns the segment to append to. If that is a new one, it removes the oldest.
+// currentSegment returns the segment file to append to. When it starts a new segment, it deletes the oldest ones.
 func currentSegment(dir string) (path string, size int64, err error) {
 	numbers, err := segments(dir)
 	if err != nil {

@@ -11,27 +11,28 @@ import (
 )
 
 const (
-	// The kernel drops an address that nobody renews, so a keeper that dies or hangs leaves none behind.
-	lifetime   = 9 * time.Second
-	renewEvery = 3 * time.Second
+	// The kernel removes an address that is not renewed within addressLifetime, so a keeper that dies or hangs leaves none behind.
+	addressLifetime = 9 * time.Second
+	renewInterval   = 3 * time.Second
 
-	lookEvery  = 5 * time.Second // at the interfaces, by a node that does not hold the address
-	retryAfter = time.Second
+	interfaceCheckInterval = 5 * time.Second // how often a node that does not hold the address rechecks its network interfaces
+	errorRetryDelay        = time.Second
 
-	// An address is free if so many questions in a row get no answer.
-	questions      = 2
-	answerPatience = 200 * time.Millisecond
-	// A holder that was asked for the address has let go by the next question. A stranger is asked less and less often.
-	firstAskPause, longestAskPause = 50 * time.Millisecond, 2 * time.Second
-	// yieldFor gives the node that has asked for the address the time to take it.
-	yieldFor = 3 * time.Second
+	// An address counts as free once this many ARP or NDP queries in a row get no answer.
+	unansweredQueriesNeeded = 2
+	queryTimeout            = 200 * time.Millisecond
+	// The first pause is long enough for another node to release the address on request. An unrelated machine that keeps it is queried less and less
+	// often.
+	minQueryPause, maxQueryPause = 50 * time.Millisecond, 2 * time.Second
+	// yieldPeriod is how long a node stays quiet after releasing the address, so that the requesting node can take it.
+	yieldPeriod = 3 * time.Second
 
-	firstAnnouncements = 3 // in quick succession, for one may be lost
-	announcePause      = 300 * time.Millisecond
+	initialAnnouncements = 3 // sent in quick succession, because one may be lost
+	announcePause        = 300 * time.Millisecond
 )
 
-// address acts on one claim.
-type address struct {
+// addressManager takes, defends and releases one floating IP address on this machine, as its claim says.
+type addressManager struct {
 	serving.Claim
 	log       *slog.Logger
 	isCurrent func() bool
@@ -39,18 +40,18 @@ type address struct {
 	status    atomic.Pointer[Status]
 }
 
-func (a *address) run(ctx context.Context) {
+func (a *addressManager) run(ctx context.Context) {
 	for ctx.Err() == nil {
-		if err := a.attend(ctx); err != nil && ctx.Err() == nil {
+		if err := a.reconcileOnce(ctx); err != nil && ctx.Err() == nil {
 			a.status.Store(&Status{Unable: err.Error()})
-			wait.For(ctx, retryAfter)
+			wait.For(ctx, errorRetryDelay)
 		}
 	}
 }
 
-// attend acts until the machine's interfaces need another look.
-func (a *address) attend(ctx context.Context) error {
-	at, err := locate(a.IP, a.Routed)
+// reconcileOnce takes and holds the address, or removes it, as the claim says. It returns when the network interfaces should be checked again.
+func (a *addressManager) reconcileOnce(ctx context.Context) error {
+	at, err := findPlacement(a.IP, a.Routed)
 	if err != nil {
 		return err
 	}
@@ -59,17 +60,17 @@ func (a *address) attend(ctx context.Context) error {
 			at.remove()
 		}
 		a.status.Store(&Status{Held: at.permanent})
-		wait.For(ctx, lookEvery)
+		wait.For(ctx, interfaceCheckInterval)
 		return nil
 	}
-	var net segment = routed{}
+	var net neighbourProtocol = providerRouted{}
 	if !a.Routed {
-		if net, err = dial(at.link, a.IP); err != nil {
+		if net, err = openNeighbourProtocol(at.link, a.IP); err != nil {
 			return err
 		}
 	}
 	defer net.close()
-	if !at.present { // else an earlier program of this keeper has won it
+	if !at.present { // if it is present, this keeper acquired the address before an in-place upgrade
 		if err := a.awaitFree(ctx, net); err != nil {
 			return err
 		}
@@ -78,63 +79,63 @@ func (a *address) attend(ctx context.Context) error {
 	at.remove()
 	a.status.Store(&Status{})
 	if a.log.Info("this node has released the floating address", "err", err); err == nil {
-		wait.For(ctx, yieldFor)
+		wait.For(ctx, yieldPeriod)
 	}
 	return err
 }
 
-// awaitFree returns when no machine answers for the address. Only a current claim asks its holder to let go.
-func (a *address) awaitFree(ctx context.Context, net segment) error {
-	pauses := wait.Backoff{First: firstAskPause, Most: longestAskPause}
-	for unanswered := 0; unanswered < questions; unanswered++ {
+// awaitFree returns once no other machine answers for the address. It asks the holder to release the address only if this node's claim is up to date.
+func (a *addressManager) awaitFree(ctx context.Context, net neighbourProtocol) error {
+	pauses := wait.Backoff{First: minQueryPause, Most: maxQueryPause}
+	for unanswered := 0; unanswered < unansweredQueriesNeeded; unanswered++ {
 		if err := net.ask(a.isCurrent()); err != nil {
 			return err
 		}
-		rival, err := awaitRival(ctx, net)
+		rival, err := awaitOtherHolder(ctx, net)
 		if err != nil {
 			return err
 		}
 		if rival != "" {
 			a.status.Store(&Status{TakenBy: rival})
 			wait.For(ctx, pauses.Next())
-			for unanswered = -1; len(net.heard()) > 0; {
-				<-net.heard()
+			for unanswered = -1; len(net.received()) > 0; {
+				<-net.received()
 			}
 		}
 	}
 	return nil
 }
 
-// awaitRival returns the hardware address of a machine that answers for the address; "" if none does in time.
-func awaitRival(ctx context.Context, net segment) (string, error) {
-	for timeout := time.After(answerPatience); ; {
+// awaitOtherHolder returns the MAC address of another machine that answers for the IP address, or "" if none answers in time.
+func awaitOtherHolder(ctx context.Context, net neighbourProtocol) (string, error) {
+	for timeout := time.After(queryTimeout); ; {
 		select {
 		case <-ctx.Done():
 			return "", ctx.Err()
 		case <-timeout:
 			return "", nil
-		case w := <-net.heard():
-			if !w.asks {
+		case w := <-net.received():
+			if !w.asksRelease {
 				return w.from, w.err
 			}
 		}
 	}
 }
 
-// hold keeps the address until ctx ends, or until it gives way to another machine.
-func (a *address) hold(ctx context.Context, at place, net segment) error {
+// hold keeps renewing and announcing the address, until ctx ends or this node yields to another machine.
+func (a *addressManager) hold(ctx context.Context, at addressPlacement, net neighbourProtocol) error {
 	a.log.Info("this node has taken the floating address", "interface", at.link.Name)
-	var rival word
+	var rival neighbourMessage
 	var renewed, contested time.Time
 	for round, due := 0, time.After(0); ; {
 		select {
 		case <-ctx.Done():
 			return nil
-		case w := <-net.heard():
+		case w := <-net.received():
 			if w.err != nil || !a.isCurrent() {
 				return w.err
 			}
-			if !w.asks { // its word has just sent the neighbours there
+			if !w.asksRelease { // announce again soon, because the other machine's packet has just redirected the neighbours to it
 				rival, contested, due = w, time.Now(), time.After(time.Until(renewed.Add(announcePause)))
 			}
 		case <-due:
@@ -144,11 +145,11 @@ func (a *address) hold(ctx context.Context, at place, net segment) error {
 			if err := net.announce(); err != nil {
 				return err
 			}
-			if renewed = time.Now(); time.Since(contested) > lifetime {
-				rival = word{}
+			if renewed = time.Now(); time.Since(contested) > addressLifetime {
+				rival = neighbourMessage{}
 			}
 			a.status.Store(&Status{Held: true, TakenBy: rival.from})
-			if round, due = round+1, time.After(renewEvery); round < firstAnnouncements {
+			if round, due = round+1, time.After(renewInterval); round < initialAnnouncements {
 				due = time.After(announcePause)
 			}
 		}

@@ -1,5 +1,5 @@
-// Package floating puts floating addresses on this machine, and has the network send their packets here. It runs in the keeper, so
-// an address outlasts the agent. See DESIGN.md.
+// Package floating assigns floating IP addresses to this machine, and announces them to the local network. It runs in the keeper (process
+// supervisor), so an address survives a restart of the agent. See DESIGN.md.
 package floating
 
 import (
@@ -14,42 +14,43 @@ import (
 	"github.com/isonomia-mesh/isonomia/model/serving"
 )
 
-// currentFor is how long an agent's word counts that its claims are the cluster's. It repeats that every second.
-const currentFor = 3 * time.Second
+// claimFreshness is how long claims count as up to date after the agent has confirmed them. The agent confirms them every second.
+const claimFreshness = 3 * time.Second
 
-// Claims are a node's parts in the floating addresses, by one State.
+// Claims says which floating addresses a node should hold or stand by for, according to the State with the given Epoch and Index.
 type Claims struct {
 	Epoch uint64 `json:"epoch"`
 	Index uint64 `json:"index"`
-	// Current says that the agent follows a leader. Other claims may be out of date, and give way to a rival.
+	// Current means that the agent is in contact with a leader. Otherwise the claims may be outdated, and the node yields an address to any other
+	// claimant.
 	Current   bool            `json:"current,omitempty"`
 	Addresses []serving.Claim `json:"addresses,omitempty"`
 }
 
-// Status is what has become of a claim.
+// Status says whether this machine holds a floating address, and what prevents it.
 type Status struct {
 	Held    bool   `json:"held,omitempty"`
-	Unable  string `json:"unable,omitempty"`   // why this machine cannot have the address
-	TakenBy string `json:"taken_by,omitempty"` // the hardware address of another machine that answers for it
+	Unable  string `json:"unable,omitempty"`   // why this machine cannot hold the address
+	TakenBy string `json:"taken_by,omitempty"` // the MAC address of another machine that answers for the IP address
 }
 
-// Set has the floating addresses of a machine.
+// Set manages all floating addresses of this machine.
 type Set struct {
 	log       *slog.Logger
-	confirmed atomic.Pointer[time.Time] // when the claims were last Current; nil if they are not
+	confirmed atomic.Pointer[time.Time] // when the claims were last confirmed as Current; nil if they are not Current
 
-	mu           sync.Mutex // guards what follows
+	mu           sync.Mutex // guards the fields below
 	epoch, index uint64
-	addresses    map[serving.Claim]*address
+	addresses    map[serving.Claim]*addressManager
 	closed       bool
 }
 
-// NewSet returns a Set without addresses. It costs nothing until it has some.
+// NewSet returns an empty Set. It runs no goroutines until it has addresses.
 func NewSet(log *slog.Logger) *Set {
-	return &Set{log: log, addresses: map[serving.Claim]*address{}}
+	return &Set{log: log, addresses: map[serving.Claim]*addressManager{}}
 }
 
-// Follow replaces the claims, unless they are older than those that it has: a restarted agent begins with an old State.
+// Follow replaces the claims and returns each address's status. It ignores claims from an older State, with which a restarted agent begins.
 func (s *Set) Follow(c Claims) map[netip.Addr]Status {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -58,7 +59,7 @@ func (s *Set) Follow(c Claims) map[netip.Addr]Status {
 	}
 	if older := c.Epoch < s.epoch || c.Epoch == s.epoch && c.Index < s.index; !older && !s.closed {
 		s.epoch, s.index = c.Epoch, c.Index
-		s.replace(c.Addresses)
+		s.replaceClaims(c.Addresses)
 	}
 	statuses := map[netip.Addr]Status{}
 	for claim, a := range s.addresses {
@@ -67,15 +68,15 @@ func (s *Set) Follow(c Claims) map[netip.Addr]Status {
 	return statuses
 }
 
-// Close takes all addresses off the machine.
+// Close removes all floating addresses from the machine.
 func (s *Set) Close() {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	s.closed = true
-	s.replace(nil)
+	s.replaceClaims(nil)
 }
 
-func (s *Set) replace(claims []serving.Claim) {
+func (s *Set) replaceClaims(claims []serving.Claim) {
 	for claim, a := range s.addresses {
 		if !slices.Contains(claims, claim) {
 			a.stop()
@@ -89,10 +90,10 @@ func (s *Set) replace(claims []serving.Claim) {
 	}
 }
 
-func (s *Set) start(claim serving.Claim) *address {
+func (s *Set) start(claim serving.Claim) *addressManager {
 	ctx, cancel := context.WithCancel(context.Background())
 	var running sync.WaitGroup
-	a := &address{Claim: claim, log: s.log.With("address", claim.IP), isCurrent: s.isCurrent, stop: func() { cancel(); running.Wait() }}
+	a := &addressManager{Claim: claim, log: s.log.With("address", claim.IP), isCurrent: s.isCurrent, stop: func() { cancel(); running.Wait() }}
 	a.status.Store(&Status{})
 	running.Go(func() { a.run(ctx) })
 	return a
@@ -100,5 +101,5 @@ func (s *Set) start(claim serving.Claim) *address {
 
 func (s *Set) isCurrent() bool {
 	at := s.confirmed.Load()
-	return at != nil && time.Since(*at) < currentFor
+	return at != nil && time.Since(*at) < claimFreshness
 }

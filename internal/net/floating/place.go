@@ -17,16 +17,16 @@ const (
 	ethernetAddrBytes = 6
 )
 
-// place is where an address belongs on this machine.
-type place struct {
+// addressPlacement says on which network interface a floating address belongs, and whether it is already there.
+type addressPlacement struct {
 	ip        netip.Addr
 	link      *net.Interface
-	present   bool // a keeper has put it there
-	permanent bool // somebody else has, which will do for a routed address
+	present   bool // a keeper has added the address
+	permanent bool // something else has configured the address, which is acceptable for a provider-routed address
 }
 
-// locate returns the interface of the network that has ip. A routed address belongs on the loopback device.
-func locate(ip netip.Addr, routed bool) (p place, err error) {
+// findPlacement finds the interface whose network contains ip. An address that the hosting provider routes belongs on the loopback device.
+func findPlacement(ip netip.Addr, routed bool) (p addressPlacement, err error) {
 	family := netlink.FAMILY_V6
 	if ip.Is4() {
 		family = netlink.FAMILY_V4
@@ -37,9 +37,9 @@ func locate(ip netip.Addr, routed bool) (p place, err error) {
 	}
 	for _, a := range assigned {
 		if a.IP.Equal(ip.AsSlice()) {
-			p.present, p.permanent = isOurs(a), p.permanent || !isOurs(a)
+			p.present, p.permanent = wasAddedByKeeper(a), p.permanent || !wasAddedByKeeper(a)
 		}
-		if !routed && a.Broadcast.Equal(ip.AsSlice()) && !isOurs(a) {
+		if !routed && a.Broadcast.Equal(ip.AsSlice()) && !wasAddedByKeeper(a) {
 			return p, errors.New("the floating address is the broadcast address of its network")
 		}
 	}
@@ -50,7 +50,7 @@ func locate(ip netip.Addr, routed bool) (p place, err error) {
 	case !p.permanent && os.Geteuid() != 0:
 		return p, errors.New("the agent does not run as root")
 	case !routed:
-		if index, err = linkTo(ip, family); err != nil {
+		if index, err = onLinkInterfaceIndex(ip, family); err != nil {
 			return p, err
 		}
 	}
@@ -65,28 +65,28 @@ func locate(ip netip.Addr, routed bool) (p place, err error) {
 	return p, err
 }
 
-// checkLink fails while the interface is down, or has no carrier.
-func (p place) checkLink() error {
+// checkLink returns an error if the interface is down or has no carrier.
+func (p addressPlacement) checkLink() error {
 	if now, err := net.InterfaceByIndex(p.link.Index); err == nil && p.link.Index != loopbackIndex && now.Flags&net.FlagRunning == 0 {
 		return fmt.Errorf("%s has no link", p.link.Name)
 	}
 	return nil
 }
 
-// isOurs recognises an address by the form that add gives it.
-func isOurs(a netlink.Addr) bool {
+// wasAddedByKeeper recognises an address by the mask, flags and lifetime that addressPlacement.add gives it.
+func wasAddedByKeeper(a netlink.Addr) bool {
 	ones, bits := a.Mask.Size()
-	return ones == bits && a.Flags&unix.IFA_F_DEPRECATED != 0 && a.ValidLft <= int(lifetime/time.Second)
+	return ones == bits && a.Flags&unix.IFA_F_DEPRECATED != 0 && a.ValidLft <= int(addressLifetime/time.Second)
 }
 
-// linkTo returns the index of the interface that reaches ip without a router.
-func linkTo(ip netip.Addr, family int) (int, error) {
+// onLinkInterfaceIndex returns the index of the interface that reaches ip without a router.
+func onLinkInterfaceIndex(ip netip.Addr, family int) (int, error) {
 	routes, err := netlink.RouteList(nil, family)
 	if err != nil && !errors.Is(err, netlink.ErrDumpInterrupted) {
 		return 0, fmt.Errorf("the node's routes cannot be listed: %w", err)
 	}
 	index, longest := 0, 0
-	for _, r := range routes { // of equal ones, the kernel lists that with the best metric first
+	for _, r := range routes { // among routes with equal prefixes, the kernel lists the best metric first
 		if r.Dst == nil || r.Gw != nil || !r.Dst.Contains(ip.AsSlice()) {
 			continue
 		}
@@ -100,24 +100,25 @@ func linkTo(ip netip.Addr, family int) (int, error) {
 	return index, nil
 }
 
-// entry has no network and is deprecated from the start. So the kernel never chooses it as a source, nor the node as its own address.
-func (p place) entry() (netlink.Link, *netlink.Addr) {
+// netlinkAddr describes the address as a single host, deprecated from the start. So the kernel never uses it as a source address, and the node never
+// chooses it as its own.
+func (p addressPlacement) netlinkAddr() (netlink.Link, *netlink.Addr) {
 	return &netlink.Device{LinkAttrs: netlink.LinkAttrs{Index: p.link.Index, Name: p.link.Name}},
 		&netlink.Addr{IPNet: &net.IPNet{IP: p.ip.AsSlice(), Mask: net.CIDRMask(p.ip.BitLen(), p.ip.BitLen())},
-			ValidLft: int(lifetime / time.Second), Flags: unix.IFA_F_NODAD | unix.IFA_F_NOPREFIXROUTE}
+			ValidLft: int(addressLifetime / time.Second), Flags: unix.IFA_F_NODAD | unix.IFA_F_NOPREFIXROUTE}
 }
 
-// add puts the address there, or renews it.
-func (p place) add() error {
+// add assigns the address to the interface, or renews its lifetime.
+func (p addressPlacement) add() error {
 	if err := p.checkLink(); err != nil {
 		return err
 	}
-	if err := netlink.AddrReplace(p.entry()); err != nil {
+	if err := netlink.AddrReplace(p.netlinkAddr()); err != nil {
 		return fmt.Errorf("the floating address cannot be added to %s: %w", p.link.Name, err)
 	}
 	return nil
 }
 
-func (p place) remove() {
-	_ = netlink.AddrDel(p.entry()) // else it expires
+func (p addressPlacement) remove() {
+	_ = netlink.AddrDel(p.netlinkAddr()) // if this fails, the address expires by itself
 }

@@ -11,54 +11,56 @@ import (
 	"github.com/mdlayher/ndp"
 )
 
-// segment is the network in which machines answer for one address.
-type segment interface {
-	// ask has the machine that has the address answer. With letGo, a keeper whose claim is not current gives it up.
+// neighbourProtocol queries and announces one IP address on the local network, by ARP or NDP.
+type neighbourProtocol interface {
+	// ask makes the machine that holds the address answer. With letGo, a keeper whose claim is outdated releases the address.
 	ask(letGo bool) error
-	// announce has the neighbours send the address's packets here.
+	// announce tells the neighbours to send the address's packets to this machine.
 	announce() error
-	heard() <-chan word
+	received() <-chan neighbourMessage
 	close()
 }
 
-// word is what another machine says about the address.
-type word struct {
-	from string // its hardware address
-	asks bool   // it asks the holder to let go; else it has the address
-	err  error  // nothing more can be heard
+// neighbourMessage is an ARP or NDP packet from another machine about the floating address.
+type neighbourMessage struct {
+	from        string // the sender's MAC address
+	asksRelease bool   // the sender asks the holder to release the address; if false, the sender holds it
+	err         error  // reading has failed, and no more messages will come
 }
 
-// ear passes on what a segment hears.
-type ear struct {
-	words  chan word
-	closed chan struct{}
+// messageListener delivers the received ARP or NDP messages on a channel.
+type messageListener struct {
+	messages chan neighbourMessage
+	closed   chan struct{}
 }
 
-func newEar() ear { return ear{make(chan word, 1), make(chan struct{})} }
+func newMessageListener() messageListener {
+	return messageListener{make(chan neighbourMessage, 1), make(chan struct{})}
+}
 
-func (e ear) heard() <-chan word { return e.words }
+func (e messageListener) received() <-chan neighbourMessage { return e.messages }
 
-// listen calls read until the segment is closed. It leaves out this machine's words: two of its interfaces may be in one network.
-func (e ear) listen(read func() (w word, concerns bool)) {
+// listen calls read until the listener is closed. It drops this machine's own messages, because two of its interfaces may be on the same network.
+func (e messageListener) listen(read func() (w neighbourMessage, concerns bool)) {
 	for {
 		w, concerns := read()
-		if w.err == nil && (!concerns || isOwn(w.from)) {
+		if w.err == nil && (!concerns || isOwnMAC(w.from)) {
 			continue
 		}
 		select {
-		case e.words <- w:
+		case e.messages <- w:
 		case <-e.closed:
 			return
 		}
 	}
 }
 
-func isOwn(hardware string) bool {
-	links, _ := net.Interfaces() // without them it counts as another machine's
+func isOwnMAC(hardware string) bool {
+	links, _ := net.Interfaces() // on error, the MAC address counts as another machine's
 	return slices.ContainsFunc(links, func(l net.Interface) bool { return l.HardwareAddr.String() == hardware })
 }
 
-func dial(link *net.Interface, ip netip.Addr) (s segment, err error) {
+func openNeighbourProtocol(link *net.Interface, ip netip.Addr) (s neighbourProtocol, err error) {
 	if ip.Is4() {
 		s, err = dialARP(link, ip)
 	} else {
@@ -70,53 +72,53 @@ func dial(link *net.Interface, ip netip.Addr) (s segment, err error) {
 	return s, nil
 }
 
-// routed is the segment of an address that a provider routes. Nobody else is there.
-type routed struct{}
+// providerRouted is the no-op neighbourProtocol for an address that the hosting provider routes, which needs no ARP or NDP.
+type providerRouted struct{}
 
-func (routed) ask(bool) error     { return nil }
-func (routed) announce() error    { return nil }
-func (routed) heard() <-chan word { return nil }
-func (routed) close()             {}
+func (providerRouted) ask(bool) error                    { return nil }
+func (providerRouted) announce() error                   { return nil }
+func (providerRouted) received() <-chan neighbourMessage { return nil }
+func (providerRouted) close()                            {}
 
-// arpSegment asks to let go by a probe (RFC 5227), which has no sender address.
-type arpSegment struct {
-	ear
+// arpProtocol implements neighbourProtocol for IPv4. A release request is an ARP probe (RFC 5227), which has no sender IP address.
+type arpProtocol struct {
+	messageListener
 	client *arp.Client
 	ip     netip.Addr
 }
 
-func dialARP(link *net.Interface, ip netip.Addr) (segment, error) {
+func dialARP(link *net.Interface, ip netip.Addr) (neighbourProtocol, error) {
 	client, err := arp.Dial(link)
 	if err != nil {
 		return nil, err
 	}
-	s := arpSegment{newEar(), client, ip}
+	s := arpProtocol{newMessageListener(), client, ip}
 	go s.listen(s.read)
 	return s, nil
 }
 
-func (s arpSegment) read() (w word, concerns bool) {
+func (s arpProtocol) read() (w neighbourMessage, concerns bool) {
 	p, _, err := s.client.Read()
 	if err != nil {
-		if _, ofSocket := errors.AsType[*net.OpError](err); ofSocket { // any other is about one bad packet
+		if _, ofSocket := errors.AsType[*net.OpError](err); ofSocket { // any other error only means one malformed packet
 			w.err = err
 		}
 		return w, false
 	}
-	w = word{from: p.SenderHardwareAddr.String(), asks: p.SenderIP.IsUnspecified() && p.TargetIP == s.ip}
-	return w, w.asks || p.SenderIP == s.ip
+	w = neighbourMessage{from: p.SenderHardwareAddr.String(), asksRelease: p.SenderIP.IsUnspecified() && p.TargetIP == s.ip}
+	return w, w.asksRelease || p.SenderIP == s.ip
 }
 
-func (s arpSegment) ask(letGo bool) error {
+func (s arpProtocol) ask(letGo bool) error {
 	if letGo {
 		return s.request(netip.IPv4Unspecified())
 	}
 	return s.client.Request(s.ip)
 }
 
-func (s arpSegment) announce() error { return s.request(s.ip) }
+func (s arpProtocol) announce() error { return s.request(s.ip) }
 
-func (s arpSegment) request(sender netip.Addr) error {
+func (s arpProtocol) request(sender netip.Addr) error {
 	p, err := arp.NewPacket(arp.OperationRequest, s.client.HardwareAddr(), sender, make(net.HardwareAddr, ethernetAddrBytes), s.ip)
 	if err != nil {
 		return err
@@ -124,38 +126,39 @@ func (s arpSegment) request(sender netip.Addr) error {
 	return s.client.WriteTo(p, slices.Repeat(net.HardwareAddr{0xff}, ethernetAddrBytes))
 }
 
-func (s arpSegment) close() {
+func (s arpProtocol) close() {
 	close(s.closed)
 	_ = s.client.Close()
 }
 
-// ndpSegment asks to let go by a solicitation with a nonce, as the detection of duplicates sends one (RFC 7527).
-type ndpSegment struct {
-	ear
+// ndpProtocol implements neighbourProtocol for IPv6. A release request is a neighbour solicitation with a nonce, as in duplicate address detection
+// (RFC 7527).
+type ndpProtocol struct {
+	messageListener
 	conn     *ndp.Conn
 	hardware net.HardwareAddr
 	ip       netip.Addr
 }
 
-func dialNDP(link *net.Interface, ip netip.Addr) (segment, error) {
+func dialNDP(link *net.Interface, ip netip.Addr) (neighbourProtocol, error) {
 	conn, _, err := ndp.Listen(link, ndp.LinkLocal)
 	if err != nil {
 		return nil, err
 	}
-	s := ndpSegment{newEar(), conn, link.HardwareAddr, ip}
+	s := ndpProtocol{newMessageListener(), conn, link.HardwareAddr, ip}
 	go s.listen(s.read)
 	return s, nil
 }
 
-func (s ndpSegment) read() (w word, concerns bool) {
+func (s ndpProtocol) read() (w neighbourMessage, concerns bool) {
 	message, _, from, err := s.conn.ReadFrom()
 	var options []ndp.Option
 	switch m := message.(type) {
 	case *ndp.NeighborAdvertisement:
 		options, concerns = m.Options, m.TargetAddress == s.ip
 	case *ndp.NeighborSolicitation:
-		w.asks = slices.ContainsFunc(m.Options, func(o ndp.Option) bool { _, is := o.(*ndp.Nonce); return is })
-		options, concerns = m.Options, m.TargetAddress == s.ip && w.asks
+		w.asksRelease = slices.ContainsFunc(m.Options, func(o ndp.Option) bool { _, is := o.(*ndp.Nonce); return is })
+		options, concerns = m.Options, m.TargetAddress == s.ip && w.asksRelease
 	}
 	w.from, w.err = from.String(), err
 	for _, o := range options {
@@ -166,7 +169,7 @@ func (s ndpSegment) read() (w word, concerns bool) {
 	return w, concerns
 }
 
-func (s ndpSegment) ask(letGo bool) error {
+func (s ndpProtocol) ask(letGo bool) error {
 	group, err := ndp.SolicitedNodeMulticast(s.ip)
 	if err != nil {
 		return err
@@ -178,12 +181,12 @@ func (s ndpSegment) ask(letGo bool) error {
 	return s.conn.WriteTo(&ndp.NeighborSolicitation{TargetAddress: s.ip, Options: options}, nil, group)
 }
 
-func (s ndpSegment) announce() error {
+func (s ndpProtocol) announce() error {
 	return s.conn.WriteTo(&ndp.NeighborAdvertisement{Override: true, TargetAddress: s.ip,
 		Options: []ndp.Option{&ndp.LinkLayerAddress{Direction: ndp.Target, Addr: s.hardware}}}, nil, netip.IPv6LinkLocalAllNodes())
 }
 
-func (s ndpSegment) close() {
+func (s ndpProtocol) close() {
 	close(s.closed)
 	_ = s.conn.Close()
 }

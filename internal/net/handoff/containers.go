@@ -18,59 +18,61 @@ import (
 	"github.com/isonomia-mesh/isonomia/internal/wait"
 )
 
-// ContainersName is the socket in Dir at which the keeper hands out connections to instances. Its ends may be of different releases.
-// A request is the JSON of an Entry. The answer is one byte, an errno; with 0 comes the connected socket.
+// ContainersName is the Unix socket in Dir at which the keeper hands out connections to instances. Client and keeper may be of different releases. A
+// request is an Entry as JSON. The answer is one byte, an errno; 0 comes with the connected socket's descriptor.
 const ContainersName = "containers"
 
-const maxEntry = 32 << 10
+const maxEntryBytes = 32 << 10
 
-// Entry asks for a connection to a port inside one of some containers, or to one of the instances behind an address.
+// Entry is a request to the keeper for a connection, either to a port inside one of several containers, or to one of the instances behind an address.
 type Entry struct {
-	Instances []string `json:"instances"` // keys
+	Instances []string `json:"instances"` // keys of the containers' instances
 	Port      uint16   `json:"port"`
 	Datagrams bool     `json:"datagrams,omitempty"`
 
-	// Address is HOST:PORT, and Index that of the instance. They replace the other fields. Earlier releases answer with an error.
+	// Address (HOST:PORT) and Index select an instance behind a service address, instead of the fields above. Keepers of earlier releases answer with
+	// an error.
 	Address string `json:"address,omitempty"`
 	Index   int    `json:"index,omitempty"`
-	// Visitor is the client that a container at Address is to see. Optional.
+	// Visitor, if set, is the client IP address that the container behind Address should see as the source.
 	Visitor netip.Addr `json:"visitor,omitzero"`
-	// Probe asks for no connection. The answer is ErrHolds or ErrPasses.
+	// Probe asks only whether an instance listens behind Address. The answer is ErrHolds or ErrPasses.
 	Probe bool `json:"probe,omitempty"`
-	// Question asks for no connection either, but for the sender of this one. The answer is the byte 0 and a routing.Sender.
+	// Question, if set, asks only who opened the given connection. The answer is the byte 0, followed by a routing.Sender.
 	Question routing.Connection `json:"question,omitzero"`
 }
 
-// The answers to a probe.
+// The answers to a probe: ErrHolds if the address would make a client wait, and ErrPasses if an instance listens behind it.
 const (
 	ErrHolds  = syscall.ENOTCONN
 	ErrPasses = syscall.EISCONN
 )
 
-// probeTimeout is short, because the kernel serves an address while its keeper hangs.
+// probeTimeout is short, because the kernel keeps serving an address even while the keeper hangs.
 const probeTimeout = 250 * time.Millisecond
 
-// Holds reports whether the keeper says that an address would hold a client now, since no instance listens behind it.
+// Holds asks the keeper whether a client of address would have to wait now, because no instance listens behind it.
 func Holds(dir, address string) bool {
-	c, err := enter(dir, Entry{Address: address, Probe: true}, probeTimeout)
-	if err == nil { // from an earlier release
+	c, err := requestConnection(dir, Entry{Address: address, Probe: true}, probeTimeout)
+	if err == nil { // a keeper of an earlier release ignores Probe, and connects
 		c.Close()
 	}
 	return errors.Is(err, ErrHolds)
 }
 
-// Enter asks the keeper whose socket is in dir. The error is ECONNREFUSED only if a container runs, and does not listen.
-func Enter(dir string, e Entry) (net.Conn, error) { return enter(dir, e, sendTimeout) }
+// Enter asks the keeper whose socket is in dir for the connection that e describes. The error is ECONNREFUSED only if a container runs but does not
+// listen.
+func Enter(dir string, e Entry) (net.Conn, error) { return requestConnection(dir, e, sendTimeout) }
 
 const (
-	senderTimeout = 3 * time.Second // a keeper that hangs delays the connections of its machine to an ingress for so long
-	senderPause   = 50 * time.Millisecond
+	senderLookupTimeout = 3 * time.Second // a hanging keeper delays connections from its machine to an ingress by this long
+	senderRetryPause    = 50 * time.Millisecond
 )
 
-// AskSender asks the keeper whose socket is in dir who has made a connection.
+// AskSender asks the keeper whose socket is in dir who opened a connection.
 func AskSender(dir string, about routing.Connection) routing.Sender {
-	sender, giveUp := routing.SenderUnknown, time.Now().Add(senderTimeout)
-	wait.Retry(context.Background(), senderTimeout, senderPause, func() bool { // the socket is closed for a moment in an upgrade
+	sender, giveUp := routing.SenderUnknown, time.Now().Add(senderLookupTimeout)
+	wait.Retry(context.Background(), senderLookupTimeout, senderRetryPause, func() bool { // retry, because the keeper's socket is briefly closed during an upgrade
 		answer, err := askSender(dir, about, time.Until(giveUp))
 		if err == nil {
 			sender = answer
@@ -82,7 +84,7 @@ func AskSender(dir string, about routing.Connection) routing.Sender {
 
 func askSender(dir string, about routing.Connection, timeout time.Duration) (routing.Sender, error) {
 	c, err := sendEntry(dir, Entry{Question: about}, timeout)
-	if errors.Is(err, os.ErrNotExist) { // no keeper that could tell has ever run here
+	if errors.Is(err, os.ErrNotExist) { // no keeper that supports this request has ever run here
 		return routing.SenderMachine, nil
 	}
 	if err != nil {
@@ -95,20 +97,20 @@ func askSender(dir string, about routing.Connection, timeout time.Duration) (rou
 	if err != nil {
 		return "", err
 	}
-	if answer[0] != 0 { // from an earlier release
+	if answer[0] != 0 { // the keeper is of an earlier release
 		return routing.SenderMachine, nil
 	}
 	return routing.Sender(answer[1:n]), nil
 }
 
-// sendEntry returns the connection on which the keeper answers.
+// sendEntry sends a request to the keeper, and returns the connection on which it will answer.
 func sendEntry(dir string, e Entry, timeout time.Duration) (*net.UnixConn, error) {
 	d, err := os.Open(dir)
 	if err != nil {
 		return nil, err
 	}
 	defer d.Close()
-	c, err := net.DialUnix("unixpacket", nil, &net.UnixAddr{Name: filepath.Join(fmt.Sprint("/proc/self/fd/", d.Fd()), ContainersName)}) // dir may be too long
+	c, err := net.DialUnix("unixpacket", nil, &net.UnixAddr{Name: filepath.Join(fmt.Sprint("/proc/self/fd/", d.Fd()), ContainersName)}) // through /proc/self/fd, because dir may be too long for a socket path
 	if err != nil {
 		return nil, err
 	}
@@ -119,9 +121,9 @@ func sendEntry(dir string, e Entry, timeout time.Duration) (*net.UnixConn, error
 	return c, nil
 }
 
-func enter(dir string, e Entry, timeout time.Duration) (net.Conn, error) {
+func requestConnection(dir string, e Entry, timeout time.Duration) (net.Conn, error) {
 	c, err := sendEntry(dir, e, timeout)
-	if err != nil { // not wrapped, because ECONNREFUSED would stand for the container's answer
+	if err != nil { // not wrapped, because callers would mistake ECONNREFUSED for the container's answer
 		return nil, errors.New("ask the keeper process for a connection to a container: " + err.Error())
 	}
 	defer c.Close()
@@ -140,18 +142,18 @@ func enter(dir string, e Entry, timeout time.Duration) (net.Conn, error) {
 	return nil, fmt.Errorf("port %d of the container: %w", e.Port, syscall.Errno(errno[0]))
 }
 
-// Keeper is what the keeper does for an Entry.
+// Keeper holds the functions with which the keeper process answers an Entry.
 type Keeper struct {
 	Dial   func(Entry) (net.Conn, error)
 	Sender func(routing.Connection) routing.Sender
 }
 
-// AnswerEntry is the keeper's side of Enter and AskSender. It closes c.
+// AnswerEntry serves one request of Enter, Holds or AskSender in the keeper process. It closes c.
 func AnswerEntry(c *net.UnixConn, keeper Keeper) {
 	defer c.Close()
 	_ = c.SetDeadline(time.Now().Add(sendTimeout))
 	var e Entry
-	request := make([]byte, maxEntry)
+	request := make([]byte, maxEntryBytes)
 	if n, err := c.Read(request); err != nil || json.Unmarshal(request[:n], &e) != nil {
 		return
 	}

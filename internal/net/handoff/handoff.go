@@ -1,8 +1,8 @@
-// Package handoff is the contract between the keeper and the proxy that it starts: descriptors, paths, and the channel on which
-// the proxy gets its sockets.
+// Package handoff defines the interface between the keeper (process supervisor) and the proxy that it starts: file descriptors, paths, and the
+// channel over which the proxy receives its listening sockets.
 //
-// Each message on the channel is a name, with the descriptors that now have this name. Without descriptors it takes the earlier
-// ones back. The end of the channel takes all back. Both ends are always the same program.
+// Each message on the channel is a name, with the descriptors that now belong to that name. A message without descriptors revokes the earlier ones,
+// and closing the channel revokes all. Both ends always run the same binary.
 package handoff
 
 import (
@@ -17,30 +17,30 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// The descriptors with which a proxy starts.
+// The file descriptors that a proxy inherits from the keeper.
 const (
 	ChannelFD = 3
-	ControlFD = 4 // listens in Dir
+	ControlFD = 4 // the listening control socket in Dir
 )
 
 const (
-	// UID is the user and group of a proxy whose keeper is root. It lies below the default range of services.
+	// UID is the user and group id of the proxy if the keeper runs as root. It is below the default range of service user ids.
 	UID = 69998
 	// ControlSuffix ends the name of each proxy's control socket.
 	ControlSuffix = ".control"
 	// LogName is the file in the data directory that gets the proxy's output.
 	LogName = "proxy.log"
 
-	maxName     = 1024
-	sendTimeout = 10 * time.Second
+	maxSocketNameBytes = 1024
+	sendTimeout        = 10 * time.Second
 )
 
 // Dir returns the directory with the proxy's files.
 func Dir(dataDir string) string { return filepath.Join(dataDir, "proxy") }
 
-// Controls returns the names of the control sockets in Dir. A proxy's is there before it starts.
+// Controls returns the names of the proxies' control sockets in Dir. A proxy's socket exists before the proxy starts.
 func Controls(dataDir string) (names []string) {
-	entries, _ := os.ReadDir(Dir(dataDir)) // a node that never needed a proxy has none
+	entries, _ := os.ReadDir(Dir(dataDir)) // the directory is missing on a node that never needed a proxy
 	for _, e := range entries {
 		if strings.HasSuffix(e.Name(), ControlSuffix) {
 			names = append(names, e.Name())
@@ -49,7 +49,7 @@ func Controls(dataDir string) (names []string) {
 	return names
 }
 
-// Pair returns the ends of a new channel.
+// Pair creates a channel for passing sockets, and returns its two ends.
 func Pair() (keeper *net.UnixConn, proxy *os.File, err error) {
 	fds, err := unix.Socketpair(unix.AF_UNIX, unix.SOCK_SEQPACKET|unix.SOCK_CLOEXEC, 0)
 	if err != nil {
@@ -61,7 +61,7 @@ func Pair() (keeper *net.UnixConn, proxy *os.File, err error) {
 	return keeper, os.NewFile(uintptr(fds[1]), "channel"), nil
 }
 
-// Open takes over the descriptor of a channel's end.
+// Open takes ownership of the file descriptor of a channel's end, and returns it as a connection.
 func Open(fd int) (*net.UnixConn, error) {
 	if kind, err := unix.GetsockoptInt(fd, unix.SOL_SOCKET, unix.SO_TYPE); err != nil || kind != unix.SOCK_SEQPACKET {
 		return nil, errors.New("only the keeper process can start the proxy")
@@ -75,7 +75,7 @@ func Open(fd int) (*net.UnixConn, error) {
 	return c.(*net.UnixConn), nil
 }
 
-// Send sends one message, with at most one descriptor for TCP and one for UDP.
+// Send passes a name and its sockets over the channel: at most one descriptor for TCP and one for UDP.
 func Send(channel *net.UnixConn, name string, fds []int) error {
 	var rights []byte
 	if len(fds) > 0 {
@@ -86,14 +86,14 @@ func Send(channel *net.UnixConn, name string, fds []int) error {
 	return err
 }
 
-// Socket is one message. Either socket may be nil.
+// Socket is one message from the channel: a name with its listening sockets. TCP and UDP may each be nil.
 type Socket struct {
 	Name string
 	TCP  net.Listener
 	UDP  *net.UDPConn
 }
 
-// Close closes this process's copies.
+// Close closes this process's copies of the sockets. The keeper's copies stay open.
 func (s Socket) Close() {
 	if s.TCP != nil {
 		_ = s.TCP.Close()
@@ -103,9 +103,9 @@ func (s Socket) Close() {
 	}
 }
 
-// Receive returns the next message, or io.EOF.
+// Receive returns the next message from the channel, or io.EOF once the keeper has closed it.
 func Receive(channel *net.UnixConn) (Socket, error) {
-	name, rights := make([]byte, maxName), make([]byte, len(unix.UnixRights(0, 0)))
+	name, rights := make([]byte, maxSocketNameBytes), make([]byte, len(unix.UnixRights(0, 0)))
 	n, m, flags, _, err := channel.ReadMsgUnix(name, rights)
 	switch {
 	case err != nil:
@@ -122,12 +122,12 @@ func Receive(channel *net.UnixConn) (Socket, error) {
 	}
 	fds, err := unix.ParseUnixRights(&messages[0])
 	for _, fd := range fds {
-		err = errors.Join(err, s.adopt(fd))
+		err = errors.Join(err, s.attachDescriptor(fd))
 	}
 	return s, err
 }
 
-func (s *Socket) adopt(fd int) error {
+func (s *Socket) attachDescriptor(fd int) error {
 	f := os.NewFile(uintptr(fd), s.Name)
 	defer f.Close()
 	kind, err := unix.GetsockoptInt(fd, unix.SOL_SOCKET, unix.SO_TYPE)

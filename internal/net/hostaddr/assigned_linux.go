@@ -7,8 +7,8 @@ import (
 	"syscall"
 )
 
-// assigned asks the kernel for all addresses. Package net does not tell their flags.
-func assigned() ([]Address, error) {
+// listAssignedAddresses gets all IP addresses from netlink, because package net does not expose their flags.
+func listAssignedAddresses() ([]Address, error) {
 	list, err := net.Interfaces()
 	if err != nil {
 		return nil, err
@@ -26,15 +26,15 @@ func assigned() ([]Address, error) {
 	for _, m := range messages {
 		var head syscall.IfAddrmsg
 		if _, err := binary.Decode(m.Data, binary.NativeEndian, &head); err == nil && m.Header.Type == syscall.RTM_NEWADDR {
-			all = append(all, describe(localIP(m), head.Flags, links[int(head.Index)]))
+			all = append(all, classifyAddress(localIP(m), head.Flags, links[int(head.Index)]))
 		}
 	}
 	return all, err
 }
 
-// localIP returns the address in a message. On a point-to-point link, IFA_ADDRESS is that of the other end.
+// localIP returns the local IP address from a netlink message. On a point-to-point link, IFA_ADDRESS is the remote end's address.
 func localIP(m syscall.NetlinkMessage) (ip netip.Addr) {
-	attributes, _ := syscall.ParseNetlinkRouteAttr(&m) // the zero address is never chosen
+	attributes, _ := syscall.ParseNetlinkRouteAttr(&m) // on error ip stays zero, and a zero address is never chosen
 	for _, a := range attributes {
 		if a.Attr.Type == syscall.IFA_LOCAL || a.Attr.Type == syscall.IFA_ADDRESS && !ip.IsValid() {
 			ip, _ = netip.AddrFromSlice(a.Value)
@@ -43,10 +43,10 @@ func localIP(m syscall.NetlinkMessage) (ip netip.Addr) {
 	return ip
 }
 
-func describe(ip netip.Addr, flags uint8, link net.Interface) Address {
+func classifyAddress(ip netip.Addr, flags uint8, link net.Interface) Address {
 	return Address{IP: ip, Link: link.Name,
-		Tunnel:    tunnelLink.MatchString(link.Name) || link.Flags&net.FlagPointToPoint != 0 && !uplink.MatchString(link.Name),
-		Internal:  guestLink.MatchString(link.Name) || link.Flags&net.FlagLoopback != 0,
+		Tunnel:    vpnLinkPattern.MatchString(link.Name) || link.Flags&net.FlagPointToPoint != 0 && !uplinkPattern.MatchString(link.Name),
+		Internal:  containerLinkPattern.MatchString(link.Name) || link.Flags&net.FlagLoopback != 0,
 		Temporary: ip.Is6() && flags&syscall.IFA_F_TEMPORARY != 0,
 		Impaired:  link.Flags&net.FlagRunning == 0 || flags&(syscall.IFA_F_DEPRECATED|syscall.IFA_F_TENTATIVE) != 0}
 }

@@ -4,5 +4,5 @@ package hostaddr
 
 import "errors"
 
-// assigned fails: only nodes choose an address, and they need Linux.
-func assigned() ([]Address, error) { return nil, errors.ErrUnsupported }
+// listAssignedAddresses is unsupported here: only nodes choose an address, and they run on Linux.
+func listAssignedAddresses() ([]Address, error) { return nil, errors.ErrUnsupported }

@@ -1,7 +1,7 @@
 // Package hostaddr finds the IP addresses of this machine, and chooses the one that its node uses.
 //
-// A change of that address restarts the node's services. So routes decide only the first choice, and the node then keeps
-// its address for as long as the machine has it.
+// Changing that address restarts the node's services. So the routing table influences only the first choice, and the node then keeps its address for
+// as long as the machine has it.
 package hostaddr
 
 import (
@@ -11,72 +11,72 @@ import (
 	"time"
 )
 
-// Patience is how long a node waits for its address to return before it uses one of another interface or family.
+// Patience is how long a node waits for its lost IP address to come back, before it switches to another interface or address family.
 const Patience = 30 * time.Second
 
 // Address is an IP address of this machine.
 type Address struct {
 	IP        netip.Addr
 	Link      string // the name of its interface
-	Default   bool   // the default route uses it
-	ToPeer    bool   // the route to the peer uses it
-	LikePeer  bool   // it has the peer's family
-	Tunnel    bool   // its interface is that of a VPN
+	Default   bool   // the default route uses this address as its source
+	ToPeer    bool   // the route to the cluster peer uses this address as its source
+	LikePeer  bool   // it has the same family (IPv4 or IPv6) as the cluster peer's address
+	Tunnel    bool   // its interface is a VPN tunnel
 	Internal  bool   // its interface leads only to this machine, or to its containers
 	Temporary bool   // an IPv6 privacy address, which expires
 	Impaired  bool   // its link is down, or it is deprecated or tentative
 }
 
-// Names of interfaces. The kernel's flags tell neither a VPN from a DSL line, nor Docker's bridge from that of a LAN.
+// Patterns of interface names. The kernel's flags cannot distinguish a VPN from a DSL line, or Docker's bridge from a LAN bridge.
 var (
-	guestLink  = regexp.MustCompile(`^(docker|br-[0-9a-f]{12}|podman|cni|flannel|cilium|kube-|virbr|lx[cd]br|incusbr|vboxnet|vmnet)`)
-	tunnelLink = regexp.MustCompile(`^(tun|tap|wg|vpn|zt|clat)`)
-	uplink     = regexp.MustCompile(`^(ppp|venet|ww)`)
+	containerLinkPattern = regexp.MustCompile(`^(docker|br-[0-9a-f]{12}|podman|cni|flannel|cilium|kube-|virbr|lx[cd]br|incusbr|vboxnet|vmnet)`)
+	vpnLinkPattern       = regexp.MustCompile(`^(tun|tap|wg|vpn|zt|clat)`)
+	uplinkPattern        = regexp.MustCompile(`^(ppp|venet|ww)`)
 )
 
-// Choice is the address that a node uses. The zero value has none yet.
+// Choice is the IP address that a node uses. The zero value means that none has been chosen yet.
 type Choice struct {
 	IP   netip.Addr `json:"ip"`
-	Home netip.Addr `json:"home"` // the first choice, to which the node returns when it can
-	Link string     `json:"link"` // the interface of Home; "": unknown
+	Home netip.Addr `json:"home"` // the address chosen first, to which the node returns when it is available again
+	Link string     `json:"link"` // the interface of Home; empty if unknown
 }
 
 func loopback() netip.Addr { return netip.AddrFrom4([4]byte{127, 0, 0, 1}) }
 
-// Sound reports whether the machine has the chosen address in working order.
+// Sound reports whether the chosen IP address is assigned to the machine and usable.
 func (c Choice) Sound(all []Address) bool {
-	a, ok := find(all, c.IP)
+	a, ok := findAddress(all, c.IP)
 	return ok && !a.Impaired
 }
 
-// Next returns the choice for a machine with these addresses. unsound is for how long c has not been Sound. Only a machine
-// without any network gets the loopback address: if it has never had another, or if Patience has passed and that will do.
+// Next returns the address to use, given the machine's current addresses. unsound is how long c has not been Sound. The loopback address is chosen
+// only without any network: if there has never been another address, or if Patience has passed and loopbackWillDo is set.
 func (c Choice) Next(all []Address, unsound time.Duration, loopbackWillDo bool) Choice {
 	if !c.Home.IsValid() {
-		if a, ok := best(all, func(Address) bool { return true }); ok {
+		if a, ok := bestAddress(all, func(Address) bool { return true }); ok {
 			return Choice{IP: a.IP, Home: a.IP, Link: a.Link}
 		}
 		return Choice{IP: loopback()}
 	}
-	if home, ok := find(all, c.Home); ok && !home.Impaired {
+	if home, ok := findAddress(all, c.Home); ok && !home.Impaired {
 		return Choice{IP: home.IP, Home: home.IP, Link: home.Link}
 	}
-	c.IP = c.substitute(all, unsound, loopbackWillDo)
+	c.IP = c.fallbackAddress(all, unsound, loopbackWillDo)
 	return c
 }
 
-// substitute returns the address to use while Home is missing or impaired.
-func (c Choice) substitute(all []Address, unsound time.Duration, loopbackWillDo bool) netip.Addr {
-	now, assigned := find(all, c.IP)
+// fallbackAddress returns the address to use while Home is missing or impaired.
+func (c Choice) fallbackAddress(all []Address, unsound time.Duration, loopbackWillDo bool) netip.Addr {
+	now, assigned := findAddress(all, c.IP)
 	assigned = assigned && !c.IP.IsLoopback()
-	if a, ok := best(all, func(a Address) bool { return !a.Impaired && c.likeHome(a) }); ok && (!assigned || !c.likeHome(now)) {
+	if a, ok := bestAddress(all, func(a Address) bool { return !a.Impaired && c.resemblesHome(a) }); ok && (!assigned || !c.resemblesHome(now)) {
 		return a.IP // the network has given this machine a new address
 	}
 	if !c.IP.IsLoopback() && unsound < Patience {
 		return c.IP
 	}
-	// An address that is still assigned works within the machine. Only another way out is worth a restart.
-	a, ok := best(all, func(a Address) bool { return !a.Impaired && (!assigned || a.Default && !a.Tunnel) })
+	// An address that is still assigned keeps working within the machine. Only a new default route is worth restarting the services.
+	a, ok := bestAddress(all, func(a Address) bool { return !a.Impaired && (!assigned || a.Default && !a.Tunnel) })
 	switch {
 	case ok:
 		return a.IP
@@ -88,21 +88,22 @@ func (c Choice) substitute(all []Address, unsound time.Duration, loopbackWillDo 
 	return c.IP
 }
 
-// likeHome reports whether a has the interface and the kind of Home. IPv6 has local and global addresses side by side.
-func (c Choice) likeHome(a Address) bool {
+// resemblesHome reports whether a has the same interface, family and scope as Home. Scope matters because IPv6 has private and global addresses side
+// by side.
+func (c Choice) resemblesHome(a Address) bool {
 	sameKind := a.IP.Is4() == c.Home.Is4() && (a.IP.Is4() || a.IP.IsPrivate() == c.Home.IsPrivate())
 	return a.IP == c.Home || sameKind && !a.Temporary && (a.Link == c.Link || c.Link == "" && a.Default)
 }
 
-func find(all []Address, ip netip.Addr) (Address, bool) {
+func findAddress(all []Address, ip netip.Addr) (Address, bool) {
 	if i := slices.IndexFunc(all, func(a Address) bool { return a.IP == ip }); i >= 0 {
 		return all[i], true
 	}
 	return Address{}, false
 }
 
-// best returns the first address of the highest rank among those that fit and that other machines may reach.
-func best(all []Address, fits func(Address) bool) (found Address, ok bool) {
+// bestAddress returns the highest-ranked address that satisfies fits and that other machines may reach. The first one wins a tie.
+func bestAddress(all []Address, fits func(Address) bool) (found Address, ok bool) {
 	for _, a := range all {
 		reachable := a.IP.IsGlobalUnicast() && (!a.Internal || a.Default || a.ToPeer)
 		if reachable && fits(a) && (!ok || a.rank() > found.rank()) {
@@ -112,7 +113,7 @@ func best(all []Address, fits func(Address) bool) (found Address, ok bool) {
 	return found, ok
 }
 
-// rank compares addresses by their merits, the weightiest first.
+// rank scores an address; higher is better. The criteria are listed from most to least important.
 func (a Address) rank() (rank int) {
 	for _, merit := range []bool{!a.Temporary, !a.Impaired || a.Default, a.LikePeer, !a.Tunnel || a.ToPeer, a.Default, a.ToPeer, a.IP.Is4()} {
 		if rank *= 2; merit {

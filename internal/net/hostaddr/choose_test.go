@@ -9,7 +9,7 @@ import (
 )
 
 func on(link, ip string, flags uint8) Address {
-	return describe(netip.MustParseAddr(ip), flags, net.Interface{Name: link, Flags: net.FlagRunning})
+	return classifyAddress(netip.MustParseAddr(ip), flags, net.Interface{Name: link, Flags: net.FlagRunning})
 }
 
 func routed(a Address) Address { a.Default = true; return a }

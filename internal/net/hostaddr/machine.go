@@ -8,20 +8,20 @@ import (
 	"syscall"
 )
 
-// Addresses for documentation (RFC 5737, RFC 3849): only a default route leads there.
-const elsewhere4, elsewhere6 = "192.0.2.1", "2001:db8::1"
+// Only a default route leads to these addresses, which are reserved for documentation (RFC 5737, RFC 3849).
+const defaultRouteProbeIPv4, defaultRouteProbeIPv6 = "192.0.2.1", "2001:db8::1"
 
-// subnetBits is the length of the prefix that a temporary IPv6 address shares with its stable one.
-const subnetBits = 64
+// ipv6SubnetBits is the length of the prefix that a temporary IPv6 address shares with its stable address.
+const ipv6SubnetBits = 64
 
-// List returns the addresses of this machine. peer is an address of the cluster, or zero. List sends no packet.
+// List returns the IP addresses of this machine. peer is the address of another cluster node, or zero. List sends no packets.
 func List(peer netip.Addr) ([]Address, error) {
-	all, err := assigned()
+	all, err := listAssignedAddresses()
 	if err != nil {
 		return nil, fmt.Errorf("list this machine's addresses: %w", err)
 	}
-	default4, default6 := source(all, netip.MustParseAddr(elsewhere4)), source(all, netip.MustParseAddr(elsewhere6))
-	toPeer := source(all, peer)
+	default4, default6 := routeSource(all, netip.MustParseAddr(defaultRouteProbeIPv4)), routeSource(all, netip.MustParseAddr(defaultRouteProbeIPv6))
+	toPeer := routeSource(all, peer)
 	for i := range all {
 		a := &all[i]
 		a.Default, a.ToPeer = default4.Contains(a.IP) || default6.Contains(a.IP), toPeer.Contains(a.IP)
@@ -30,9 +30,9 @@ func List(peer netip.Addr) ([]Address, error) {
 	return all, nil
 }
 
-// source returns the address that the route to a destination uses; for a temporary address, its subnet. Connecting a
-// UDP socket only looks up the route.
-func source(all []Address, to netip.Addr) netip.Prefix {
+// routeSource returns the source address that the kernel uses to reach to, or its subnet if that address is temporary. Connecting a UDP socket only
+// looks up the route.
+func routeSource(all []Address, to netip.Addr) netip.Prefix {
 	if !to.IsValid() {
 		return netip.Prefix{}
 	}
@@ -43,13 +43,13 @@ func source(all []Address, to netip.Addr) netip.Prefix {
 	}
 	defer c.Close()
 	ip := c.LocalAddr().(*net.UDPAddr).AddrPort().Addr().Unmap()
-	if a, _ := find(all, ip); a.Temporary {
-		return netip.PrefixFrom(ip, subnetBits)
+	if a, _ := findAddress(all, ip); a.Temporary {
+		return netip.PrefixFrom(ip, ipv6SubnetBits)
 	}
 	return netip.PrefixFrom(ip, ip.BitLen())
 }
 
-// Missing reports whether host is an IP address on which no program here can listen at the moment.
+// Missing reports whether host is an IP address that this machine currently does not have, so that no program can listen on it.
 func Missing(host string) bool {
 	ip, err := netip.ParseAddr(host)
 	if err != nil {

@@ -4,7 +4,7 @@ import "testing"
 
 func TestContainersOwnEntriesWin(t *testing.T) {
 	t.Parallel()
-	got := forContainer("10.0.0.2 web\n10.0.0.7 DB", "127.0.1.1 machine\n10.0.0.9 nas\n240.0.0.1 db.shop.internal db\n240.0.0.2 web\n")
+	got := mergeContainerHosts("10.0.0.2 web\n10.0.0.7 DB", "127.0.1.1 machine\n10.0.0.9 nas\n240.0.0.1 db.shop.internal db\n240.0.0.2 web\n")
 	if got != "127.0.0.1 localhost\n::1 localhost ip6-localhost ip6-loopback\n10.0.0.2 web\n10.0.0.7 DB\n10.0.0.9 nas\n240.0.0.1 db.shop.internal\n" {
 		t.Error(got)
 	}

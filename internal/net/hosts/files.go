@@ -16,83 +16,84 @@ import (
 	"github.com/isonomia-mesh/isonomia/internal/net/routing"
 )
 
-// The files that a service gets in the place of the machine's.
+// The paths at which a service sees generated files instead of the machine's own.
 const (
 	Path         = "/etc/hosts"
 	NSSwitchPath = "/etc/nsswitch.conf"
 )
 
 const (
-	dirName     = "hosts" // in the data directory
+	dirName     = "hosts" // subdirectory of the node's data directory
 	namesFile   = "names.json"
 	hostsSuffix = ".hosts"
 	linkSuffix  = ".link"
 )
 
-// Write gives the names to the keeper of a data directory. A service that starts afterwards has them; running ones follow.
+// Write stores the service names for the keeper (process supervisor) of a data directory. Services started afterwards see them at once, and running
+// services soon after.
 func Write(dataDir string, names []routing.Name) error {
 	text, err := json.Marshal(names)
 	if err != nil {
 		return err
 	}
-	return replace(filepath.Join(dataDir, dirName, namesFile), text)
+	return replaceFile(filepath.Join(dataDir, dirName, namesFile), text)
 }
 
-// replace writes a file whole, for all to read. It does not wait for the disk: after a power cut, all is written again.
-func replace(path string, text []byte) error {
+// replaceFile atomically writes a world-readable file. It does not fsync, because all files are rewritten after a power cut.
+func replaceFile(path string, text []byte) error {
 	if old, err := os.ReadFile(path); err == nil && bytes.Equal(old, text) {
 		return nil
 	}
 	fresh := path + ".new"
-	if err := errors.Join(makeDir(filepath.Dir(path)), os.WriteFile(fresh, text, 0o644), os.Chmod(fresh, 0o644)); err != nil {
+	if err := errors.Join(makeReadableDir(filepath.Dir(path)), os.WriteFile(fresh, text, 0o644), os.Chmod(fresh, 0o644)); err != nil {
 		return fmt.Errorf("write the hosts file with the names of services: %w", err)
 	}
 	return os.Rename(fresh, path)
 }
 
-func makeDir(dir string) error {
+func makeReadableDir(dir string) error {
 	if err := os.Mkdir(dir, 0o755); err != nil && !errors.Is(err, fs.ErrExist) {
 		return err
 	}
 	return os.Chmod(dir, 0o755)
 }
 
-// Files are the hosts files of one keeper.
+// Files generates the hosts files for the services of one node, and keeps them up to date.
 type Files struct {
 	dir string
 
-	mu                       sync.Mutex // guards what follows
-	machine, nsswitch, table source
+	mu                       sync.Mutex // guards the fields below
+	machine, nsswitch, table sourceFile
 	names                    []routing.Name
-	version                  version
-	systems                  map[string]written
+	version                  sourceVersion
+	systems                  map[string]systemFiles
 }
 
-// version counts the changes of all sources, and of those that are the machine's.
-type version struct{ all, machine uint64 }
+// sourceVersion counts the changes of all source files, and separately those of the machine's own files.
+type sourceVersion struct{ all, machine uint64 }
 
-type written struct {
+type systemFiles struct {
 	version uint64
 	links   map[string]string
 }
 
-// source is a file from which hosts files are made. A missing one is empty.
-type source struct {
+// sourceFile is a cached file from which the hosts files are generated. A missing file counts as empty.
+type sourceFile struct {
 	path, text string
-	stamp      stamp
+	stamp      fileStamp
 	fresh      bool
 }
 
-// stamp tells the states of a file apart, and of the symbolic link that may lead to it.
-type stamp [2]struct {
+// fileStamp detects changes of a file, and of the symbolic link that may lead to it.
+type fileStamp [2]struct {
 	inode   uint64
 	size    int64
 	changed unix.Timespec
 }
 
-// reload reads the file if it has changed, and reports that.
-func (s *source) reload() bool {
-	var now stamp
+// reload re-reads the file if it has changed, and reports whether it did.
+func (s *sourceFile) reload() bool {
+	var now fileStamp
 	for i, stat := range []func(string, *unix.Stat_t) error{unix.Lstat, unix.Stat} {
 		if st := new(unix.Stat_t); stat(s.path, st) == nil {
 			now[i].inode, now[i].size, now[i].changed = st.Ino, st.Size, st.Ctim
@@ -109,14 +110,14 @@ func (s *source) reload() bool {
 	return true
 }
 
-// New returns the files of a data directory.
+// New returns the Files for a node's data directory.
 func New(dataDir string) *Files {
 	dir := filepath.Join(dataDir, dirName)
-	return &Files{dir: dir, systems: map[string]written{},
-		machine: source{path: Path}, nsswitch: source{path: NSSwitchPath}, table: source{path: filepath.Join(dir, namesFile)}}
+	return &Files{dir: dir, systems: map[string]systemFiles{},
+		machine: sourceFile{path: Path}, nsswitch: sourceFile{path: NSSwitchPath}, table: sourceFile{path: filepath.Join(dir, namesFile)}}
 }
 
-// reload is called with mu held.
+// reload re-reads the changed source files. The caller must hold f.mu.
 func (f *Files) reload() {
 	if hosts, nsswitch := f.machine.reload(), f.nsswitch.reload(); hosts || nsswitch {
 		f.version.machine++
@@ -129,7 +130,7 @@ func (f *Files) reload() {
 	}
 }
 
-// ForImage returns the text of the hosts file for the images of a system.
+// ForImage returns the content of the hosts file for a system's services that run from an image.
 func (f *Files) ForImage(system string) string {
 	f.mu.Lock()
 	defer f.mu.Unlock()
@@ -137,8 +138,8 @@ func (f *Files) ForImage(system string) string {
 	return Compose(f.machine.text, f.names, system, ServicesFirst)
 }
 
-// Links brings the files for the processes of a system up to date. It returns symbolic links to them, by the path that each covers.
-// After an error the links lead to the previous files, if there are any.
+// Links updates the hosts and nsswitch files for a system's processes. It returns symbolic links to them, keyed by the path that each is mounted
+// over. After an error it returns the previous links, if any.
 func (f *Files) Links(system string) (map[string]string, error) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
@@ -148,19 +149,19 @@ func (f *Files) Links(system string) (map[string]string, error) {
 		return last.links, nil
 	}
 	hosts, nsswitch, order := filepath.Join(f.dir, system+hostsSuffix), filepath.Join(f.dir, filepath.Base(NSSwitchPath)), FilesFirst(f.nsswitch.text)
-	if err := errors.Join(writeLinked(hosts, Compose(f.machine.text, f.names, system, MachineFirst)), writeLinked(nsswitch, order)); err != nil {
+	if err := errors.Join(writeFileAndSymlink(hosts, Compose(f.machine.text, f.names, system, MachineFirst)), writeFileAndSymlink(nsswitch, order)); err != nil {
 		return last.links, err
 	}
 	links := map[string]string{Path: hosts + linkSuffix}
 	if f.nsswitch.text != "" && order != f.nsswitch.text {
 		links[NSSwitchPath] = nsswitch + linkSuffix
 	}
-	f.systems[system] = written{f.version.all, links}
+	f.systems[system] = systemFiles{f.version.all, links}
 	return links, nil
 }
 
-func writeLinked(path, text string) error {
-	if err := replace(path, []byte(text)); err != nil {
+func writeFileAndSymlink(path, text string) error {
+	if err := replaceFile(path, []byte(text)); err != nil {
 		return err
 	}
 	if err := os.Symlink(path, path+linkSuffix); !errors.Is(err, fs.ErrExist) {
@@ -169,18 +170,18 @@ func writeLinked(path, text string) error {
 	if target, _ := os.Readlink(path + linkSuffix); target == path {
 		return nil
 	}
-	return errors.Join(os.Remove(path+linkSuffix), os.Symlink(path, path+linkSuffix)) // the data directory has moved
+	return errors.Join(os.Remove(path+linkSuffix), os.Symlink(path, path+linkSuffix)) // the link is outdated, because the data directory has moved
 }
 
-// prune removes the files of systems for which nobody has asked since a version.
-func (f *Files) prune(since uint64) {
+// removeUnusedFiles deletes the files of the systems for which Links has not been called since the given version.
+func (f *Files) removeUnusedFiles(since uint64) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	entries, _ := os.ReadDir(f.dir)
 	for _, e := range entries {
 		if system, ok := strings.CutSuffix(strings.TrimSuffix(e.Name(), linkSuffix), hostsSuffix); ok && f.systems[system].version < since {
 			delete(f.systems, system)
-			_ = os.Remove(filepath.Join(f.dir, e.Name())) // or the next time
+			_ = os.Remove(filepath.Join(f.dir, e.Name())) // on failure, the next call tries again
 		}
 	}
 }

@@ -13,17 +13,17 @@ import (
 )
 
 const (
-	lookEvery = 30 * time.Second // inotify does not tell of a new mount, or of a change within a chain of links
-	pollEvery = 2 * time.Second  // without inotify
+	rescanInterval = 30 * time.Second // even with inotify, which reports neither a new mount nor a change within a chain of symlinks
+	pollInterval   = 2 * time.Second  // used when inotify is unavailable
 
 	dirEvents  = unix.IN_MOVED_TO | unix.IN_CREATE
 	fileEvents = unix.IN_CLOSE_WRITE | unix.IN_ATTRIB | unix.IN_MOVE_SELF | unix.IN_DELETE_SELF
 )
 
-// Follow calls update at once and after each change, until ctx ends. Its argument says that a file of the machine has changed, and
-// may have lost the mounts on it. update must call Links for each system in use, and is repeated later if it reports a failure.
+// Follow calls update at once and after each change of a source file, until ctx ends. machineChanged means that one of the machine's files changed,
+// which may have removed the mounts on it. update must call Links for each system in use, and is retried if it returns false.
 func (f *Files) Follow(ctx context.Context, update func(machineChanged bool) (ok bool)) {
-	_ = makeDir(f.dir) // Links tells of the error
+	_ = makeReadableDir(f.dir) // Links reports this error
 	changed := make(chan struct{}, 1)
 	fd, err := unix.InotifyInit1(unix.IN_CLOEXEC | unix.IN_NONBLOCK)
 	if err == nil {
@@ -31,30 +31,30 @@ func (f *Files) Follow(ctx context.Context, update func(machineChanged bool) (ok
 		defer events.Close()
 		go f.readEvents(events, changed)
 	}
-	for done := (version{}); ctx.Err() == nil; {
-		pause, began := pollEvery, time.Now()
-		if err == nil && f.watch(fd) {
-			pause = lookEvery
+	for done := (sourceVersion{}); ctx.Err() == nil; {
+		pause, began := pollInterval, time.Now()
+		if err == nil && f.addWatches(fd) {
+			pause = rescanInterval
 		}
-		if now := f.current(); now != done && update(now.machine != done.machine) {
+		if now := f.currentVersion(); now != done && update(now.machine != done.machine) {
 			done = now
-			f.prune(now.all)
+			f.removeUnusedFiles(now.all)
 		}
 		wait.Rest(ctx, began)
 		wait.For(ctx, pause, changed)
 	}
 }
 
-func (f *Files) current() version {
+func (f *Files) currentVersion() sourceVersion {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	f.reload()
 	return f.version
 }
 
-// watch watches the files that have the sources' paths now.
-func (f *Files) watch(fd int) bool {
-	_, _ = unix.InotifyAddWatch(fd, NSSwitchPath, fileEvents) // there may be none
+// addWatches adds inotify watches for the files that are currently at the source paths, and reports whether that worked.
+func (f *Files) addWatches(fd int) bool {
+	_, _ = unix.InotifyAddWatch(fd, NSSwitchPath, fileEvents) // the file may not exist
 	ok := true
 	for path, events := range map[string]uint32{filepath.Dir(Path): dirEvents, f.dir: dirEvents, Path: fileEvents} {
 		_, err := unix.InotifyAddWatch(fd, path, events)
@@ -69,7 +69,7 @@ func (f *Files) readEvents(events *os.File, changed chan<- struct{}) {
 	for n, err := events.Read(buf); err == nil; n, err = events.Read(buf) {
 		for rest := buf[:n]; len(rest) >= header; {
 			end := header + binary.NativeEndian.Uint32(rest[lengthAt:])
-			if f.outdate(unix.ByteSliceToString(rest[header:end])) {
+			if f.invalidate(unix.ByteSliceToString(rest[header:end])) {
 				select {
 				case changed <- struct{}{}:
 				default:
@@ -80,11 +80,12 @@ func (f *Files) readEvents(events *os.File, changed chan<- struct{}) {
 	}
 }
 
-// outdate has the source with a file name read again, or all for "". Two changes within a tick of the clock may leave equal stamps.
-func (f *Files) outdate(name string) (found bool) {
+// invalidate forces the source file with the given name to be re-read, or all of them for "". Stamps alone can miss two changes within one clock
+// tick.
+func (f *Files) invalidate(name string) (found bool) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
-	for _, s := range []*source{&f.machine, &f.nsswitch, &f.table} {
+	for _, s := range []*sourceFile{&f.machine, &f.nsswitch, &f.table} {
 		if name == "" || name == filepath.Base(s.path) {
 			s.fresh, found = false, true
 		}

@@ -42,7 +42,7 @@ func FuzzCompose(f *testing.F) {
 	f.Fuzz(func(t *testing.T, machine string) {
 		found := ""
 		for line := range strings.Lines(Compose(machine, names, "shop", ServicesFirst)) {
-			address, called := entry(line)
+			address, called := parseLine(line)
 			for _, name := range called {
 				if strings.EqualFold(name, "db") {
 					found += address
@@ -95,7 +95,7 @@ func TestUnusedFilesAreRemoved(t *testing.T) {
 			t.Fatal(failed, err)
 		}
 	}
-	files.prune(files.current().all)
+	files.removeUnusedFiles(files.currentVersion().all)
 	if left, _ := filepath.Glob(files.dir + "/*.hosts*"); len(left) != 2 || filepath.Base(left[0]) != "blog.hosts" {
 		t.Errorf("left: %v", left)
 	}

@@ -1,4 +1,4 @@
-// Package hosts makes the files in which services look up each other's names. See DESIGN.md.
+// Package hosts generates the /etc/hosts files through which services resolve each other's names. See DESIGN.md.
 package hosts
 
 import (
@@ -9,21 +9,23 @@ import (
 	"github.com/isonomia-mesh/isonomia/internal/net/routing"
 )
 
-// Precedence says who gets a name that both the machine and a service have.
+// Precedence says which entry wins if the machine's hosts file and a service have the same name.
 type Precedence int
 
-// A process was set up for its machine, and an image for a network of containers.
+// Processes use MachineFirst, because they were configured for their machine. Images use ServicesFirst, because they were built for a container
+// network.
 const (
 	MachineFirst Precedence = iota
 	ServicesFirst
 )
 
-// Compose returns the hosts file of a system. A name is either the machine's or a service's, because resolvers return all matches.
+// Compose merges the machine's hosts file with the service names of a system. Each name gets only one of the two meanings, because resolvers return
+// all matches.
 func Compose(machine string, names []routing.Name, system string, first Precedence) string {
 	taken, given := map[string]bool{}, map[string]bool{}
 	if first == MachineFirst {
 		for line := range strings.Lines(strings.ToLower(machine)) {
-			_, called := entry(line)
+			_, called := parseLine(line)
 			for _, name := range called {
 				taken[name] = true
 			}
@@ -35,15 +37,15 @@ func Compose(machine string, names []routing.Name, system string, first Preceden
 		for _, name := range called {
 			given[name] = true
 		}
-		for pair := range slices.Chunk(called, 2) { // musl reads 512 bytes of a line
+		for pair := range slices.Chunk(called, 2) { // two names per line, because musl reads only 512 bytes of a line
 			fmt.Fprintf(&ours, "%s %s\n", n.Address, strings.Join(pair, " "))
 		}
 	}
-	return without(machine, given) + ours.String()
+	return removeNames(machine, given) + ours.String()
 }
 
-// entry splits a line of a hosts file.
-func entry(line string) (address string, names []string) {
+// parseLine splits a line of a hosts file into its address and names, ignoring a comment.
+func parseLine(line string) (address string, names []string) {
 	line, _, _ = strings.Cut(line, "#")
 	if fields := strings.Fields(line); len(fields) > 0 {
 		return fields[0], fields[1:]
@@ -51,10 +53,10 @@ func entry(line string) (address string, names []string) {
 	return "", nil
 }
 
-func without(text string, names map[string]bool) string {
+func removeNames(text string, names map[string]bool) string {
 	var rest strings.Builder
-	for _, line := range lines(text) {
-		address, all := entry(line)
+	for _, line := range splitLines(text) {
+		address, all := parseLine(line)
 		switch kept := slices.DeleteFunc(all, func(name string) bool { return names[strings.ToLower(name)] }); {
 		case len(kept) == len(all):
 			rest.WriteString(line)
@@ -65,37 +67,37 @@ func without(text string, names map[string]bool) string {
 	return rest.String()
 }
 
-// lines splits a text into lines that all end in a newline.
-func lines(text string) []string {
+// splitLines splits text into lines that all end in a newline.
+func splitLines(text string) []string {
 	if text != "" && !strings.HasSuffix(text, "\n") {
 		text += "\n"
 	}
 	return slices.Collect(strings.Lines(text))
 }
 
-// Merge applies the change from base to next to a copy of base that a program may have edited.
+// Merge does a three-way merge of hosts files: it applies the change from base to next to edited, a copy of base that a program may have modified.
 func Merge(base, edited, next string) string {
 	if edited == base {
 		return next
 	}
 	inBase, inEdited, inNext := lineSet(base), lineSet(edited), lineSet(next)
-	kept := slices.DeleteFunc(lines(edited), func(line string) bool { return inBase[line] && !inNext[line] })
-	added := slices.DeleteFunc(lines(next), func(line string) bool { return inBase[line] || inEdited[line] })
+	kept := slices.DeleteFunc(splitLines(edited), func(line string) bool { return inBase[line] && !inNext[line] })
+	added := slices.DeleteFunc(splitLines(next), func(line string) bool { return inBase[line] || inEdited[line] })
 	return strings.Join(append(kept, added...), "")
 }
 
 func lineSet(text string) map[string]bool {
 	set := map[string]bool{}
-	for _, line := range lines(text) {
+	for _, line := range splitLines(text) {
 		set[line] = true
 	}
 	return set
 }
 
-// FilesFirst returns an nsswitch.conf that has the hosts file read before DNS or systemd-resolved, which may end the search.
-// Without a line for hosts, older versions of glibc and Go ask DNS first.
+// FilesFirst rewrites an nsswitch.conf so that the hosts file is consulted before DNS or systemd-resolved, which may end the search. It adds a
+// missing hosts line, because older glibc and Go then ask DNS first.
 func FilesFirst(nsswitch string) string {
-	all := lines(nsswitch)
+	all := splitLines(nsswitch)
 	for i, line := range all {
 		line, _, _ = strings.Cut(line, "#")
 		database, list, _ := strings.Cut(line, ":")
@@ -116,7 +118,7 @@ func FilesFirst(nsswitch string) string {
 func SearchDomains(resolvConf, hostname string) string {
 	_, domains, _ := strings.Cut(hostname, ".")
 	for line := range strings.Lines(resolvConf) {
-		if keyword, values := entry(line); keyword == "search" || keyword == "domain" {
+		if keyword, values := parseLine(line); keyword == "search" || keyword == "domain" {
 			domains = strings.Join(values, " ")
 		}
 	}

@@ -21,10 +21,10 @@ func IsLocal(address netip.Addr) (bool, error) {
 	return len(routes) > 0 && routes[0].Type == unix.RTN_LOCAL, nil
 }
 
-// Protocol is that of a socket.
+// Protocol is the transport protocol of a socket.
 type Protocol uint8
 
-// The protocols about which the kernel can be asked.
+// The protocols that Find and AtPort support.
 const (
 	TCP Protocol = unix.IPPROTO_TCP
 	UDP Protocol = unix.IPPROTO_UDP
@@ -45,11 +45,11 @@ func (p Protocol) String() string {
 	return "tcp"
 }
 
-// Socket is what the kernel tells about a socket.
+// Socket is the kernel's information about a socket.
 type Socket struct {
 	Established, Listening bool
 	RemotePort             uint16 // 0 if the socket is not connected
-	// Cgroup is the id of the control group in which the socket was made. It is 0 for the remains of a closed connection.
+	// Cgroup is the id of the control group in which the socket was created. It is 0 for a closed connection that lingers, as in TIME_WAIT.
 	Cgroup   uint64
 	Priority uint32 // SO_PRIORITY
 }
@@ -57,12 +57,12 @@ type Socket struct {
 // ErrNotFound means that there is no such socket, or that the kernel lacks the sock_diag module for the protocol.
 var ErrNotFound error = unix.ENOENT
 
-// Find returns the socket that would get a packet from remote to local. That may be a listener.
+// Find returns the socket that would receive a packet from remote to local. The result may be a listening socket.
 func Find(protocol Protocol, local, remote netip.AddrPort) (Socket, error) {
-	if protocol == UDP { // the kernel reads a request for UDP the other way round
+	if protocol == UDP { // for UDP, the kernel interprets the request's two addresses in reverse
 		local, remote = remote, local
 	}
-	r := newRequest(unix.AF_INET6, protocol, local.Port())
+	r := newDiagRequest(unix.AF_INET6, protocol, local.Port())
 	if local.Addr().Unmap().Is4() {
 		r.Family = unix.AF_INET
 	}
@@ -79,14 +79,14 @@ func Find(protocol Protocol, local, remote netip.AddrPort) (Socket, error) {
 	return found[0], nil
 }
 
-// AtPort returns all sockets with a local port. It is much slower than Find, and returns ErrNotFound only without sock_diag.
+// AtPort returns all sockets that are bound to a local port. It is much slower than Find, and returns ErrNotFound only if the kernel lacks sock_diag.
 func AtPort(protocol Protocol, port uint16) ([]Socket, error) {
-	ip4, err := newRequest(unix.AF_INET, protocol, port).send(unix.NLM_F_DUMP)
+	ip4, err := newDiagRequest(unix.AF_INET, protocol, port).send(unix.NLM_F_DUMP)
 	if err != nil {
 		return nil, err
 	}
-	ip6, err := newRequest(unix.AF_INET6, protocol, port).send(unix.NLM_F_DUMP)
-	if errors.Is(err, ErrNotFound) { // a kernel without IPv6
+	ip6, err := newDiagRequest(unix.AF_INET6, protocol, port).send(unix.NLM_F_DUMP)
+	if errors.Is(err, ErrNotFound) { // the kernel has no IPv6
 		return ip4, nil
 	}
 	return append(ip4, ip6...), err
@@ -100,7 +100,7 @@ type (
 		_                     uint32
 		Cookie                uint64
 	}
-	request struct {
+	diagRequest struct {
 		Family     uint8
 		Protocol   Protocol
 		Extensions uint8
@@ -108,29 +108,29 @@ type (
 		States     uint32
 		ID         socketID
 	}
-	answer struct {
+	diagResponse struct {
 		_, State, _, _ uint8
 		ID             socketID
 		_              [5]uint32
 	}
 )
 
-// Attributes of an answer. A request for the traffic class also yields the class id, which is the priority by default.
+// Netlink attributes of a sock_diag response. Requesting the traffic class also returns the class id, which defaults to the socket's priority.
 const (
 	attributeTrafficClass = 6
 	attributeClassID      = 17
 	attributeCgroupID     = 21
 )
 
-func newRequest(family uint8, protocol Protocol, localPort uint16) request {
+func newDiagRequest(family uint8, protocol Protocol, localPort uint16) diagRequest {
 	const allStates, anyCookie = ^uint32(0), ^uint64(0)
-	r := request{Family: family, Protocol: protocol, Extensions: 1 << (attributeTrafficClass - 1), States: allStates, ID: socketID{Cookie: anyCookie}}
+	r := diagRequest{Family: family, Protocol: protocol, Extensions: 1 << (attributeTrafficClass - 1), States: allStates, ID: socketID{Cookie: anyCookie}}
 	binary.BigEndian.PutUint16(r.ID.LocalPort[:], localPort)
 	return r
 }
 
-func (r request) send(flags int) ([]Socket, error) {
-	body, _ := binary.Append(nil, binary.NativeEndian, r) // its size is fixed
+func (r diagRequest) send(flags int) ([]Socket, error) {
+	body, _ := binary.Append(nil, binary.NativeEndian, r) // cannot fail: the struct has a fixed size
 	message := nl.NewNetlinkRequest(unix.SOCK_DIAG_BY_FAMILY, flags)
 	message.AddRawData(body)
 	answers, err := message.Execute(unix.NETLINK_SOCK_DIAG, unix.SOCK_DIAG_BY_FAMILY)
@@ -147,7 +147,7 @@ func (r request) send(flags int) ([]Socket, error) {
 }
 
 func parseSocket(data []byte) (Socket, error) {
-	var a answer
+	var a diagResponse
 	size, err := binary.Decode(data, binary.NativeEndian, &a)
 	if err != nil {
 		return Socket{}, err

@@ -28,14 +28,14 @@ type serviceInstances struct {
 	instances    []*state.Instance
 }
 
-type builder struct {
+type tableBuilder struct {
 	s        *state.State
 	local    Local
 	table    Table
 	previous map[Target]Route
 	used     map[RouteID]bool
 	down     []string // ids of the nodes that are down
-	claims   map[netip.AddrPort]claim
+	claims   map[netip.AddrPort]redirectClaim
 	named    map[netip.Addr]bool
 	slots    map[Slot]bool // the slots that the previous table used
 	lastSlot Slot
@@ -47,9 +47,9 @@ type builder struct {
 
 // Build computes a node's routing table from State. Routes keep the ids that they have in the previous table.
 func Build(s *state.State, local Local, previous Table) Table {
-	b := builder{
+	b := tableBuilder{
 		s: s.Still(), local: local, table: Table{Node: local.Node, Peers: map[string]Peer{}, LastRoute: previous.LastRoute, Draining: !s.IsMember(local.Node) || s.Nodes.At(local.Node).Draining},
-		previous: map[Target]Route{}, used: map[RouteID]bool{}, claims: map[netip.AddrPort]claim{}, named: map[netip.Addr]bool{}, slots: map[Slot]bool{},
+		previous: map[Target]Route{}, used: map[RouteID]bool{}, claims: map[netip.AddrPort]redirectClaim{}, named: map[netip.Addr]bool{}, slots: map[Slot]bool{},
 	}
 	for _, route := range previous.Routes {
 		b.previous[route.Target], b.used[route.ID], b.slots[route.Slot] = route, true, true
@@ -62,18 +62,18 @@ func Build(s *state.State, local Local, previous Table) Table {
 			b.down = append(b.down, id)
 		}
 	}
-	b.hasContainers = hasContainers(s, local.Node)
+	b.hasContainers = nodeHasContainers(s, local.Node)
 	services := namedServices(s)
-	b.findNetworks(services)
+	b.collectNetworks(services)
 	for _, v := range services { // reserve the services' addresses first, so that no per-node name takes one
 		b.named[v.virtualAddress()] = true
 	}
 	for _, v := range services {
 		b.addService(v)
 	}
-	b.nameAbroad()
-	b.closePorts()
-	b.closeStandbys()
+	b.addCrossSystemNames()
+	b.addClosedPorts()
+	b.addClosedReplicaPorts()
 	b.addHosts()
 	b.addPublished()
 	b.addHairpins()
@@ -110,7 +110,7 @@ func (v serviceInstances) virtualAddress() netip.Addr {
 }
 
 // addService adds the names, routes and redirects for a service as a whole, and for its instances on each node (NODE.SERVICE).
-func (b *builder) addService(v serviceInstances) {
+func (b *tableBuilder) addService(v serviceInstances) {
 	short := []string{v.name}
 	for _, r := range v.instances {
 		if r.Network != nil {
@@ -130,7 +130,7 @@ func (b *builder) addService(v serviceInstances) {
 
 // allocateVirtualAddress returns an unused virtual address for a per-node name. No service's settings contain that address, so it may change after a
 // hash collision.
-func (b *builder) allocateVirtualAddress(name string) netip.Addr {
+func (b *tableBuilder) allocateVirtualAddress(name string) netip.Addr {
 	address := state.VirtualAddress(name)
 	for b.named[address] {
 		name += "+"
@@ -140,7 +140,7 @@ func (b *builder) allocateVirtualAddress(name string) netip.Addr {
 	return address
 }
 
-func (b *builder) addName(name Name, instances []*state.Instance) {
+func (b *tableBuilder) addName(name Name, instances []*state.Instance) {
 	b.table.Names = append(b.table.Names, name)
 	firstRoute := len(b.table.Routes)
 	byPort := map[string][]*state.Instance{}
@@ -152,9 +152,9 @@ func (b *builder) addName(name Name, instances []*state.Instance) {
 		}
 	}
 	for _, port := range state.SortedKeys(byPort) {
-		route := b.route(Target{System: name.System, Service: name.Service, Port: port, Node: name.Node}, byPort[port])
+		route := b.buildRoute(Target{System: name.System, Service: name.Service, Port: port, Node: name.Node}, byPort[port])
 		b.table.Routes = append(b.table.Routes, route)
-		b.redirect(name.Address, route, byPort[port])
+		b.addRedirects(name.Address, route, byPort[port])
 		b.addReadPort(name, route, byPort[port])
 	}
 	if containers := filterInstances(instances, hasOwnNetwork); len(containers) > 0 {
@@ -167,7 +167,7 @@ func (b *builder) addName(name Name, instances []*state.Instance) {
 
 // routeID returns the id of a target's route. New ids count upwards instead of filling gaps, so that a connection in flight never reaches a different
 // target.
-func (b *builder) routeID(target Target) RouteID {
+func (b *tableBuilder) routeID(target Target) RouteID {
 	if route, known := b.previous[target]; known {
 		return route.ID
 	}

@@ -48,34 +48,34 @@ func SlotAt(front int, at netip.Addr) (_ Slot, port uint16, ok bool) {
 func hasOwnNetwork(r *state.Instance) bool { return r.Spec.Launch.Container.HasGateway() }
 
 // addAnyPort adds the route that forwards all undeclared ports of a service name to its containers.
-func (b *builder) addAnyPort(name Name, containers []*state.Instance) {
-	route := b.route(Target{System: name.System, Service: name.Service, Port: AnyPort, Node: name.Node}, containers)
-	route.Systems, route.Slot = append(Systems{name.System}, b.neighbours(name.System, name.Service)...), b.allocateSlot(route.Target)
+func (b *tableBuilder) addAnyPort(name Name, containers []*state.Instance) {
+	route := b.buildRoute(Target{System: name.System, Service: name.Service, Port: AnyPort, Node: name.Node}, containers)
+	route.Systems, route.Slot = append(Systems{name.System}, b.systemsSharingNetwork(name.System, name.Service)...), b.allocateSlot(route.Target)
 	for _, r := range containers {
 		known := slices.ContainsFunc(route.Upstreams, func(u Upstream) bool { return u.Node == r.Node })
 		if !known && isStartingWithoutPredecessor(r, containers) && !slices.Contains(route.Fenced, r.Node) {
 			route.Upstreams = append(route.Upstreams, Upstream{Node: r.Node, Distance: b.distance(r.Node), LastResort: true})
 		}
 	}
-	here, best := filterInstances(containers, func(r *state.Instance) bool { return r.Node == b.local.Node }), absent
+	here, best := filterInstances(containers, func(r *state.Instance) bool { return r.Node == b.local.Node }), fitnessNotServing
 	for _, r := range here {
-		best = min(best, b.fitness(r))
+		best = min(best, b.fitnessOf(r))
 	}
 	for _, r := range here {
-		if b.fitness(r) == best {
+		if b.fitnessOf(r) == best {
 			route.Instances = append(route.Instances, r.Key)
 		}
 	}
 	b.table.Routes = append(b.table.Routes, route)
-	redirect := Redirect{Route: route.ID, Systems: route.Systems, Slot: route.Slot, Apart: b.apart(containers, AnyPort)}
-	if b.staysHere(route, containers) {
+	redirect := Redirect{Route: route.ID, Systems: route.Systems, Slot: route.Slot, Apart: b.isolatedContainers(containers, AnyPort)}
+	if b.canBypassProxy(route, containers) {
 		redirect.Instances = route.Instances
 	}
-	b.claim(redirect, name.Address, 0, 0)
+	b.claimRedirect(redirect, name.Address, 0, 0)
 }
 
 // allocateSlot returns the slot that target had in the previous table, or else the next slot that the previous table did not use.
-func (b *builder) allocateSlot(target Target) Slot {
+func (b *tableBuilder) allocateSlot(target Target) Slot {
 	if slot := b.previous[target].Slot; slot != 0 {
 		return slot
 	}

@@ -23,5 +23,5 @@ func IngressDrain(s *state.State, r state.Instance) time.Duration {
 	return min(r.Update.Drain, soleInstanceDrain)
 }
 
-// soleInstanceDrain is the drain time of a service's only instance. It is short, because new requests wait meanwhile.
+// soleInstanceDrain is the drain time if no other node serves the service. It is short, because new requests wait meanwhile.
 const soleInstanceDrain = 2 * PoolAge

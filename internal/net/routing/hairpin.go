@@ -14,7 +14,7 @@ func (t Table) AllNames() []Name { return slices.Concat(t.Names, t.Hairpins) }
 
 // addHairpins makes a system's public host names resolve directly to a node. Only that system sees them, because a deployment can claim any host
 // name.
-func (b *builder) addHairpins() {
+func (b *tableBuilder) addHairpins() {
 	for system, sys := range b.s.Systems.Refs("") {
 		for _, in := range sys.Ingresses() {
 			hosts := slices.DeleteFunc(slices.Clone(in.Hosts), func(host string) bool { return !b.needsHairpin(in, host) })
@@ -30,7 +30,7 @@ func (b *builder) addHairpins() {
 	}
 }
 
-func (b *builder) needsHairpin(in state.Ingress, host string) bool {
+func (b *tableBuilder) needsHairpin(in state.Ingress, host string) bool {
 	if _, err := netip.ParseAddr(host); err == nil || strings.HasPrefix(host, "*") {
 		return false
 	}
@@ -47,7 +47,7 @@ func (b *builder) needsHairpin(in state.Ingress, host string) bool {
 }
 
 // nearestIngressAddress returns an IPv4 address at which the ingress listens on ports 80 and 443, preferring this node's own.
-func (b *builder) nearestIngressAddress(system string, in state.Ingress) (netip.Addr, bool) {
+func (b *tableBuilder) nearestIngressAddress(system string, in state.Ingress) (netip.Addr, bool) {
 	var own, others []netip.Addr
 	for id, n := range b.s.Nodes.Refs("") {
 		report := b.s.Entrances.At(id)
@@ -56,13 +56,13 @@ func (b *builder) nearestIngressAddress(system string, in state.Ingress) (netip.
 		case !b.s.IsMember(id) || !n.Serves(system, in) || hindered:
 		case id != b.local.Node:
 			if !n.Down && cmp.Or(report.HTTPPort, state.HTTPPort) == state.HTTPPort {
-				others = append(others, b.addresses(n.Host)...)
+				others = append(others, b.resolveHost(n.Host)...)
 			}
 		case b.local.OtherPorts:
 		case b.local.Ingress.IsValid() && !b.local.Ingress.IsUnspecified():
 			own = []netip.Addr{b.local.Ingress}
 		default:
-			own = b.addresses(b.s.ListenHost(id))
+			own = b.resolveHost(b.s.ListenHost(id))
 		}
 	}
 	for _, a := range slices.Concat(own, others) {

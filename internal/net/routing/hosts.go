@@ -21,13 +21,13 @@ func NodeTag(id string) uint32 { return NodeTagBit | crc32.ChecksumIEEE([]byte(i
 const OwnTag = NodeTagBit
 
 // addHosts fills Table.Hosts with the nodes' IP addresses. It omits loopback addresses, which servers may trust.
-func (b *builder) addHosts() {
+func (b *tableBuilder) addHosts() {
 	if len(b.table.Routes) == 0 {
 		return
 	}
 	b.table.Hosts = map[string][]netip.Addr{}
 	add := func(id, host string) {
-		if addresses := slices.DeleteFunc(slices.Clone(b.addresses(host)), func(a netip.Addr) bool { return !a.IsGlobalUnicast() }); len(addresses) > 0 {
+		if addresses := slices.DeleteFunc(slices.Clone(b.resolveHost(host)), func(a netip.Addr) bool { return !a.IsGlobalUnicast() }); len(addresses) > 0 {
 			b.table.Hosts[id] = addresses
 		}
 	}
@@ -38,7 +38,7 @@ func (b *builder) addHosts() {
 }
 
 // addPublished fills Peer.Published, because a node with a private and a public IP address uses the public one when it connects to a public address.
-func (b *builder) addPublished() {
+func (b *tableBuilder) addPublished() {
 	for _, arrival := range b.s.Arrivals.All() {
 		for _, text := range state.SortedKeys(arrival.Nodes) {
 			address, err := netip.ParseAddr(text)
@@ -53,6 +53,6 @@ func (b *builder) addPublished() {
 
 // seesClientAddresses reports whether the kernel can show an instance the real addresses of proxied clients. An instance that cannot see them would
 // take all clients for local, so its public addresses are not redirected.
-func (b *builder) seesClientAddresses(r *state.Instance) bool {
+func (b *tableBuilder) seesClientAddresses(r *state.Instance) bool {
 	return b.s.Nodes.At(r.Node).Redirects() && r.Spec.Type != types.SystemdUnit
 }

@@ -29,7 +29,7 @@ type Mirrors interface {
 	LastHeld(ctx context.Context, system string) time.Time
 }
 
-func (b *builder) addMirrors() {
+func (b *tableBuilder) addMirrors() {
 	for system := range b.s.Systems.All() {
 		key := state.MirrorKey(system)
 		held, exists := b.s.Custody.Get(key)

@@ -7,8 +7,9 @@ import (
 	"github.com/isonomia-mesh/isonomia/model/state"
 )
 
-// findNetworks notes the networks of containers. During a deployment those of both versions count.
-func (b *builder) findNetworks(services []serviceInstances) {
+// collectNetworks records which container networks each service has joined. During a deployment, the networks of the old and the new version both
+// count.
+func (b *tableBuilder) collectNetworks(services []serviceInstances) {
 	b.networks, b.members = map[string]map[string][]string{}, map[string][]string{}
 	for _, v := range services {
 		containers := filterInstances(v.instances, func(r *state.Instance) bool { return r.HasNetworks() && (!r.Obsolete || r.Phase.Alive()) })
@@ -17,8 +18,8 @@ func (b *builder) findNetworks(services []serviceInstances) {
 				b.networks[v.system] = map[string][]string{}
 			}
 			for _, name := range r.ClusterNetworks() {
-				b.networks[v.system][v.name] = withName(b.networks[v.system][v.name], name)
-				b.members[name] = withName(b.members[name], v.system)
+				b.networks[v.system][v.name] = addToSortedSet(b.networks[v.system][v.name], name)
+				b.members[name] = addToSortedSet(b.members[name], v.system)
 			}
 		}
 		here := filterInstances(containers, func(r *state.Instance) bool { return r.Node == b.local.Node })
@@ -28,32 +29,31 @@ func (b *builder) findNetworks(services []serviceInstances) {
 	}
 }
 
-// withName adds to a sorted set.
-func withName(names []string, name string) []string {
+func addToSortedSet(names []string, name string) []string {
 	if at, has := slices.BinarySearch(names, name); !has {
 		return slices.Insert(names, at, name)
 	}
 	return names
 }
 
-// neighbours returns the other systems that have a container in a network of a service.
-func (b *builder) neighbours(system, service string) (others []string) {
+// systemsSharingNetwork returns the other systems that have a container in one of the service's networks.
+func (b *tableBuilder) systemsSharingNetwork(system, service string) (others []string) {
 	for _, network := range b.networks[system][service] {
 		for _, member := range b.members[network] {
 			if member != system {
-				others = withName(others, member)
+				others = addToSortedSet(others, member)
 			}
 		}
 	}
 	return others
 }
 
-// apart returns the full names of the containers that share no network with a service: those of its system, and of the
-// systems that only a network admits to the port.
-func (b *builder) apart(instances []*state.Instance, port string) (names []string) {
+// isolatedContainers returns the full names of the containers that must not connect to a service's port because they share no network with it. It
+// considers the service's own system, and the systems that only a shared network admits to the port.
+func (b *tableBuilder) isolatedContainers(instances []*state.Instance, port string) (names []string) {
 	system, service := instances[0].System, instances[0].Service
 	own := b.networks[system][service]
-	guests := slices.DeleteFunc(b.neighbours(system, service), func(guest string) bool {
+	guests := slices.DeleteFunc(b.systemsSharingNetwork(system, service), func(guest string) bool {
 		return port != AnyPort && slices.ContainsFunc(instances, func(r *state.Instance) bool { return Systems(r.Admitted(port)).Admit(guest) })
 	})
 	for _, system := range append(guests, system) {
@@ -67,24 +67,26 @@ func (b *builder) apart(instances []*state.Instance, port string) (names []strin
 	return names
 }
 
-// apartFromServer is apart for the real addresses of an image with replicas, which has one port. It is nil for other services.
-func (b *builder) apartFromServer(instances []*state.Instance) []string {
+// isolatedFromImageServer returns isolatedContainers for the real addresses of a replicated database image, which has one port. It returns nil for
+// other services.
+func (b *tableBuilder) isolatedFromImageServer(instances []*state.Instance) []string {
 	for _, r := range instances {
 		if ports := state.SortedKeys(r.Spec.Ports); r.IsImageServer() && len(ports) > 0 {
-			return b.apart([]*state.Instance{r}, ports[0])
+			return b.isolatedContainers([]*state.Instance{r}, ports[0])
 		}
 	}
 	return nil
 }
 
-// nameAbroad gives systems the short names of their neighbours, except those that would have two meanings there.
-func (b *builder) nameAbroad() {
-	if !slices.ContainsFunc(b.table.Names, func(n Name) bool { return len(b.neighbours(n.System, n.Service)) > 0 }) {
+// addCrossSystemNames makes a service's short names resolve in the other systems that share a network with it, unless a name would be ambiguous
+// there.
+func (b *tableBuilder) addCrossSystemNames() {
+	if !slices.ContainsFunc(b.table.Names, func(n Name) bool { return len(b.systemsSharingNetwork(n.System, n.Service)) > 0 }) {
 		return
 	}
-	meanings := map[[2]string]int{} // by system and name
+	meanings := map[[2]string]int{} // how many addresses each name would have, by system and name
 	for _, n := range b.table.Names {
-		for _, system := range append(b.neighbours(n.System, n.Service), n.System) {
+		for _, system := range append(b.systemsSharingNetwork(n.System, n.Service), n.System) {
 			for _, short := range n.Short {
 				meanings[[2]string{system, short}]++
 			}
@@ -92,11 +94,11 @@ func (b *builder) nameAbroad() {
 	}
 	for i := range b.table.Names {
 		n := &b.table.Names[i]
-		for _, system := range b.neighbours(n.System, n.Service) {
+		for _, system := range b.systemsSharingNetwork(n.System, n.Service) {
 			if n.Abroad == nil {
 				n.Abroad = map[string][]string{}
 			}
-			// A name with a dot could take the place of one of the internet.
+			// Skip names with a dot, which could shadow an internet host name.
 			n.Abroad[system] = slices.DeleteFunc(slices.Clone(n.Short), func(short string) bool { return meanings[[2]string{system, short}] > 1 || strings.Contains(short, ".") })
 		}
 	}

@@ -6,8 +6,8 @@ import (
 	"github.com/isonomia-mesh/isonomia/model/state"
 )
 
-// KeepPlain lets the hosts that a node served by plain HTTP stay so until secure says that HTTPS works there. State knows only when
-// the cluster has a certificate, not when this node has its key and its port.
+// KeepPlain keeps serving plain HTTP for the hosts that previous served that way, until secure reports that HTTPS works on this node. State shows
+// only that the cluster has a certificate, not that this node has its key and the HTTPS port.
 func KeepPlain(sites, previous []Site, secure func(host string) bool) {
 	type owned struct{ system, host string }
 	plain := map[owned]bool{}
@@ -20,7 +20,7 @@ func KeepPlain(sites, previous []Site, secure func(host string) bool) {
 		site := &sites[i]
 		for _, host := range site.Hosts {
 			if plain[owned{site.System, host}] && !site.servingHost(host).Plain && !secure(host) {
-				site.setPlain(host, state.PlainPublic) // the passwords may be new
+				site.setPlain(host, state.PlainPublic) // not password-protected paths, whose passwords may be new and must not be sent in clear text
 			}
 		}
 	}
@@ -36,7 +36,7 @@ func (s *Site) setPlain(host string, access state.PlainAccess) {
 	s.Plain[host] = access
 }
 
-// LacksHTTPS reports whether the port for HTTPS is among a node's obstacles.
+// LacksHTTPS reports whether a node's obstacles say that it could not bind its HTTPS port.
 func LacksHTTPS(obstacles []state.Obstacle) bool {
 	return slices.ContainsFunc(obstacles, func(o state.Obstacle) bool { return o.Kind == state.ObstacleHTTPSPort })
 }

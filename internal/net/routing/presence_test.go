@@ -18,7 +18,7 @@ func TestOnlyRunningServicesArePresent(t *testing.T) {
 		{state.Stopped, Peer{}, false}, {state.Prepared, Peer{}, false}, {state.Failed, Peer{}, false}, {state.Lost, Peer{}, false},
 		{state.Active, Peer{Down: true}, false}, {state.Active, Peer{Unreachable: true}, false},
 	} {
-		b := builder{local: Local{Node: "here"}, table: Table{Peers: map[string]Peer{"there": row.peer}}}
+		b := tableBuilder{local: Local{Node: "here"}, table: Table{Peers: map[string]Peer{"there": row.peer}}}
 		r := &state.Instance{Phase: row.phase, InstanceSpec: state.InstanceSpec{System: "shop", Service: "db", Node: "there"}}
 		b.addPresence(Name{}, []*state.Instance{r}, []Route{{Systems: Systems{"shop"}}})
 		runsForShopOnly := func(p Presence) bool { return len(p.Nodes) > 0 && p.Systems.Admit("shop") && !p.Systems.Admit("blog") }

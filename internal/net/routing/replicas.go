@@ -10,8 +10,8 @@ import (
 	"github.com/isonomia-mesh/isonomia/model/types"
 )
 
-// readSuffix ends the Port of a Target that leads to replicas. No port of a model has such a name.
-const readSuffix = ":read"
+// readPortSuffix is appended to a Target's Port for the route to read-only replicas. No user-defined port name contains it.
+const readPortSuffix = ":read"
 
 func isReplicated(r *state.Instance) bool { return r.IsReplicable() }
 
@@ -23,8 +23,8 @@ func hasReadPort(r *state.Instance) bool {
 	return types.Of(server).ReadPort
 }
 
-// servers returns the instances of a server on a node.
-func (b *builder) servers(component, node string) (here []*state.Instance) {
+// serverInstancesOn returns the instances on node of the server whose data has the key component.
+func (b *tableBuilder) serverInstancesOn(component, node string) (here []*state.Instance) {
 	system, service, _ := state.SplitCustodyKey(component)
 	for _, r := range b.s.ServiceInstances(system, service) {
 		if r.Node == node && r.CustodyKey() == component {
@@ -34,21 +34,21 @@ func (b *builder) servers(component, node string) (here []*state.Instance) {
 	return here
 }
 
-// carrierFitness returns the fitness of the server that has the data of r. A database is no fitter than that.
-func (b *builder) carrierFitness(r *state.Instance) fitness {
+// hostServerFitness returns the fitness of the server that stores r's data, because a database is never healthier than its server.
+func (b *tableBuilder) hostServerFitness(r *state.Instance) instanceFitness {
 	if r.Carrier == "" {
-		return fit
+		return fitnessHealthy
 	}
-	best := absent
-	for _, server := range b.servers(r.Carrier, r.Node) {
+	best := fitnessNotServing
+	for _, server := range b.serverInstancesOn(r.Carrier, r.Node) {
 		best = min(best, b.ownFitness(server))
 	}
 	return best
 }
 
-// primaryOf returns the only node that may serve a replicated service; "" for other services, and while the data move.
-// It changes with the promotion itself, before any instance does.
-func (b *builder) primaryOf(instances []*state.Instance) string {
+// primaryNode returns the only node that may serve a replicated service. It returns "" for other services, and while the data moves. The result
+// changes with the promotion in State, before any instance does.
+func (b *tableBuilder) primaryNode(instances []*state.Instance) string {
 	if len(filterInstances(instances, isReplicated)) != len(instances) {
 		return ""
 	}
@@ -59,20 +59,20 @@ func (b *builder) primaryOf(instances []*state.Instance) string {
 	return node
 }
 
-// addReadPort leads a second port of a replicated service to the replicas that are in sync. The primary is its last resort.
-// It always goes through the proxy, which tries the next upstream if a standby has ended.
-func (b *builder) addReadPort(name Name, write Route, instances []*state.Instance) {
+// addReadPort routes a second port of a replicated service to its in-sync replicas, with the primary as the last resort. Connections always go
+// through the proxy, which tries the next upstream if a replica has stopped.
+func (b *tableBuilder) addReadPort(name Name, write Route, instances []*state.Instance) {
 	if instances = filterInstances(instances, hasReadPort); name.Node != "" || len(instances) == 0 {
 		return
 	}
 	read := Route{Target: write.Target, Expected: write.Expected, Systems: write.Systems}
-	read.Port += readSuffix
+	read.Port += readPortSuffix
 	read.ID = b.routeID(read.Target)
-	best := slices.MinFunc(instances, func(x, y *state.Instance) int { return cmp.Compare(b.fitness(x), b.fitness(y)) })
+	best := slices.MinFunc(instances, func(x, y *state.Instance) int { return cmp.Compare(b.fitnessOf(x), b.fitnessOf(y)) })
 	all := b.s.Replication.At(best.DataKey())
 	for _, replica := range all.Replicas {
-		// Replicas show a restore half done, so they serve only while the primary would.
-		if b.fitness(best) != absent && replica.Status == state.Sync && replica.Port != 0 {
+		// Replicas would expose a half-finished restore, so they serve only while the primary does.
+		if b.fitnessOf(best) != fitnessNotServing && replica.Status == state.Sync && replica.Port != 0 {
 			read.Upstreams = append(read.Upstreams, Upstream{
 				Node: replica.Node, Address: net.JoinHostPort(b.s.ListenHost(replica.Node), strconv.Itoa(replica.Port)),
 				Distance: b.distance(replica.Node), LastResort: b.s.Nodes.At(replica.Node).Down, Version: strconv.FormatUint(replica.Revision, 36),
@@ -84,19 +84,19 @@ func (b *builder) addReadPort(name Name, write Route, instances []*state.Instanc
 		u.LastResort = u.LastResort || relieved
 		read.Upstreams = append(read.Upstreams, u)
 	}
-	slices.SortStableFunc(read.Upstreams, func(x, y Upstream) int { return cmp.Compare(b.rank(x), b.rank(y)) })
-	// The clients of a replica that has left sync would read ever older data.
-	read.Fenced = slices.DeleteFunc(b.formerNodes(read.Target), func(node string) bool {
+	slices.SortStableFunc(read.Upstreams, func(x, y Upstream) int { return cmp.Compare(b.upstreamSortKey(x), b.upstreamSortKey(y)) })
+	// Reset the connections to a replica that is no longer in sync, or its clients would read ever older data.
+	read.Fenced = slices.DeleteFunc(b.nodesWithPossibleConns(read.Target), func(node string) bool {
 		return node == all.Primary || slices.Contains(all.Nodes(state.Sync), node) || read.LeadsTo(node)
 	})
 	b.table.Routes = append(b.table.Routes, read)
 	for _, r := range instances {
-		b.claim(Redirect{Route: read.ID, Systems: read.Systems, Apart: b.apart(instances, write.Port)}, name.Address, types.ReadPort(r.Spec.VirtualPorts()[write.Port]), isVirtualPort)
+		b.claimRedirect(Redirect{Route: read.ID, Systems: read.Systems, Apart: b.isolatedContainers(instances, write.Port)}, name.Address, types.ReadPort(r.Spec.VirtualPorts()[write.Port]), priorityVirtualPort)
 	}
 }
 
-// closeStandbys admits to the standbys on this node whom their primaries admit.
-func (b *builder) closeStandbys() {
+// addClosedReplicaPorts restricts the ports of this node's replicas to the systems that their primaries admit.
+func (b *tableBuilder) addClosedReplicaPorts() {
 	for component, all := range b.s.Replication.All() {
 		replica, _ := all.Replica(b.local.Node)
 		system, service, _ := state.SplitCustodyKey(component)
@@ -108,7 +108,7 @@ func (b *builder) closeStandbys() {
 			systems = b.table.Routes[i].Systems
 		}
 		if systems != nil {
-			apart := b.apartFromServer(b.servers(component, all.Primary))
+			apart := b.isolatedFromImageServer(b.serverInstancesOn(component, all.Primary))
 			b.table.Closed = append(b.table.Closed, ClosedPort{Host: b.s.ListenHost(b.local.Node), Port: replica.Port, Systems: systems, Apart: apart})
 		}
 	}

@@ -7,31 +7,32 @@ import (
 	"github.com/isonomia-mesh/isonomia/model/state"
 )
 
-// Connection is a TCP connection or a flow of datagrams, as its receiver sees it.
+// Connection identifies a TCP connection or UDP flow by the addresses that its receiver sees.
 type Connection struct {
 	From      netip.AddrPort `json:"from"`
 	To        netip.AddrPort `json:"to"`
 	Datagrams bool           `json:"datagrams,omitempty"`
 }
 
-// Sender says who has made a Connection. It is the name of a system if a service of that system has. Nodes exchange these texts.
+// Sender says who opened a Connection: the name of a system if one of its services did, or else one of the constants below. The values are part of
+// the protocol between nodes.
 type Sender string
 
-// The senders that are no system.
+// The Sender values that are not system names.
 const (
-	SenderMachine Sender = "(machine)" // no service: the source address says all there is to know
-	SenderUnknown Sender = "(unknown)" // it may be any service
+	SenderMachine Sender = "(machine)" // not a service, so the source address identifies the client
+	SenderUnknown Sender = "(unknown)" // could not be determined, so it may be any service
 	SenderAbsent  Sender = "(absent)"  // the node that was asked has no such socket
 )
 
-// Senders finds out who has made a connection.
+// Senders finds out which system opened a connection.
 type Senders interface {
-	// Sender never returns SenderAbsent.
+	// Sender returns who opened c. It never returns SenderAbsent.
 	Sender(ctx context.Context, c Connection) Sender
 }
 
-// SeenBy returns the client address that the sites of a system go by. A service has its node's address only for its own system.
-// For all others it has the address of its system, which is virtual, and so in no list of nodes or private networks.
+// SeenBy returns the client address that the sites of system use for access checks. A service appears with its node's address only to its own system.
+// To other systems it appears with a virtual address of its system, which no allow list of nodes or private networks contains.
 func (s Sender) SeenBy(system string, source netip.Addr) netip.Addr {
 	if s == SenderMachine || s == Sender(system) {
 		return source

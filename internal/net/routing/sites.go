@@ -13,27 +13,28 @@ import (
 	"github.com/isonomia-mesh/isonomia/model/types"
 )
 
-// Site is an ingress as one node's proxy serves it. It is stored as JSON, so fields are only added.
+// Site is the configuration of one ingress for a node's proxy. It is stored as JSON that older proxies read, so fields may only be added.
 type Site struct {
 	System string `json:"system"`
-	// Hosts are in lower case and in ASCII. "*." stands for one label, and an exact host wins. The first one names the site.
+	// Hosts are lower-case ASCII host names. "*." matches one label, and an exact host wins over a wildcard. The first host is the site's name.
 	Hosts []string      `json:"hosts"`
-	TLS   state.TLSMode `json:"tls"`   // unless it is off, HTTP redirects to HTTPS
-	Paths []Path        `json:"paths"` // the longest prefix first; a request that matches none gets 404
-	// Plain has the hosts that are not redirected while HTTPS does not work for them on this node.
+	TLS   state.TLSMode `json:"tls"`   // unless TLS is off, HTTP requests are redirected to HTTPS
+	Paths []Path        `json:"paths"` // longest prefix first; a request that matches no path gets 404
+	// Plain has the hosts that are served over plain HTTP, without a redirect, while HTTPS does not work for them on this node.
 	Plain map[string]state.PlainAccess `json:"plain,omitempty"`
-	// TrustedProxies may name the client: by X-Forwarded-For or, with ProxyProtocol, by a PROXY header.
+	// TrustedProxies may report the real client address, in X-Forwarded-For or, with ProxyProtocol, in a PROXY header.
 	TrustedProxies []netip.Prefix `json:"trusted_proxies,omitempty"`
 	ProxyProtocol  bool           `json:"proxy_protocol,omitempty"`
-	// Maintenance answers with 503 and MaintenancePage (HTML; "" = the built-in one), except to clients in MaintenanceAllow.
+	// Maintenance makes the site answer with 503 and MaintenancePage (HTML; a built-in page if empty), except to clients in MaintenanceAllow.
 	Maintenance      bool           `json:"maintenance,omitempty"`
 	MaintenancePage  string         `json:"maintenance_page,omitempty"`
 	MaintenanceAllow []netip.Prefix `json:"maintenance_allow,omitempty"`
-	// AuthHeaders are those that any forward authentication of the system sets. Its services may believe them on every path.
+	// AuthHeaders are the headers that any forward-auth server of the system sets. They are stripped from requests on every path, because services
+	// may trust them.
 	AuthHeaders []string `json:"auth_headers,omitempty"`
 }
 
-// Path says what happens to the requests below a prefix. It has Backends, Files, an Upstream or a Redirect.
+// Path says how to handle the requests below a URL prefix. It has one of Backends, Files, Upstream and Redirect.
 type Path struct {
 	Prefix      string                 `json:"prefix"` // "/", or whole segments without a final slash: /api does not match /apiary
 	StripPrefix bool                   `json:"strip_prefix,omitempty"`
@@ -42,13 +43,13 @@ type Path struct {
 	// Redirect is a URL or a path, without a query. The rest of the request's path after Prefix, and its query, are appended.
 	Redirect       string            `json:"redirect,omitempty"`
 	RedirectStatus int               `json:"redirect_status,omitempty"`
-	Allow          []netip.Prefix    `json:"allow,omitempty"`        // none = all clients
-	Users          Users             `json:"users,omitempty"`        // none = no authentication
-	Headers        map[string]string `json:"headers,omitempty"`      // set in responses, by canonical name; "" removes one
-	MaxBody        int64             `json:"max_body,omitempty"`     // bytes; 0 = no limit
-	IdleTimeout    time.Duration     `json:"idle_timeout,omitempty"` // the longest silence within a request; 0 = the default
+	Allow          []netip.Prefix    `json:"allow,omitempty"`        // allowed client networks; empty allows all clients
+	Users          Users             `json:"users,omitempty"`        // for basic authentication; empty means that none is required
+	Headers        map[string]string `json:"headers,omitempty"`      // response headers to set, by canonical name; an empty value removes the header
+	MaxBody        int64             `json:"max_body,omitempty"`     // limit of the request body in bytes; 0 means no limit
+	IdleTimeout    time.Duration     `json:"idle_timeout,omitempty"` // how long a request may make no progress; 0 means the default
 
-	// These are as in state.IngressPath.
+	// state.IngressPath documents the following fields.
 	Exact          bool                `json:"exact,omitempty"`
 	Affinity       state.Affinity      `json:"affinity,omitempty"`
 	Compress       bool                `json:"compress,omitempty"`
@@ -61,34 +62,34 @@ type Path struct {
 	BufferUploads  bool                `json:"buffer_uploads,omitempty"`
 	MaxRequests    int                 `json:"max_requests,omitempty"`
 
-	// Packages has the tree ids of the versions of Files, the best first. The node may lack any of them.
+	// Packages has the tree ids of the package versions that contain Files, best first. The node may lack any of them.
 	Packages []string `json:"packages,omitempty"`
-	// Forbidden says that this node does not allow the Upstream, or that of Auth.
+	// Forbidden means that this node's settings do not allow connecting to Upstream, or to the upstream of Auth.
 	Forbidden bool `json:"forbidden,omitempty"`
-	// Login is asked in place of the server that Auth names.
+	// Login, if set, is the service to ask for forward authentication, instead of the server that Auth names.
 	Login *Login `json:"login,omitempty"`
 }
 
-// Login is the service of a neighbour that admits requests.
+// Login is a forward-auth service in another system that shares a network with the site's system.
 type Login = serving.Login
 
-func (p *Path) leadOutward(login *Login, forbidden string) {
+func (p *Path) applyUpstreamPolicy(login *Login, forbidden string) {
 	p.Forbidden = forbidden != ""
 	if login == nil {
 		return
 	}
 	p.Login = login
-	// A proxy that does not know Login finds no such service, and admits nobody.
+	// An older proxy that ignores Login finds no service of this name, and so denies all requests.
 	p.Auth = &state.ForwardAuth{Service: p.Auth.Upstream, HTTPS: p.Auth.HTTPS, URI: p.Auth.URI, Headers: p.Auth.Headers}
 }
 
-// Backend is a Target with its share of the requests.
+// Backend is a service port that gets a weighted share of a path's requests.
 type Backend struct {
 	Target
 	Weight int `json:"weight"` // at least 1
 }
 
-// Users has the SHA-256 of each user's password. It is nil for a password that the node cannot read yet.
+// Users maps each user name to the SHA-256 of the password. The hash is nil if the node cannot read that password yet.
 type Users map[string][]byte
 
 // Admit checks a password in constant time.
@@ -100,7 +101,7 @@ func (u Users) Admit(user, password string) bool {
 // SecretReader returns the value of a secret, or nil if this node cannot read it.
 type SecretReader func(system, name string) []byte
 
-// Sites returns what the node with the id self serves.
+// Sites returns the ingress sites that the node with the id self serves.
 func Sites(s *state.State, self string, secret SecretReader) []Site {
 	var sites []Site
 	for _, sys := range s.Systems.All() {
@@ -109,12 +110,12 @@ func Sites(s *state.State, self string, secret SecretReader) []Site {
 			if !s.Nodes.At(self).Serves(sys.Name, in) {
 				continue
 			}
-			site := Site{System: sys.Name, Hosts: in.Hosts, TLS: in.TLS.Mode, TrustedProxies: networks(in.TrustedProxies), ProxyProtocol: in.ProxyProtocol,
-				Maintenance: sys.InMaintenance(in), MaintenancePage: in.Maintenance.Page, MaintenanceAllow: networks(in.Maintenance.Allow), AuthHeaders: reserved}
+			site := Site{System: sys.Name, Hosts: in.Hosts, TLS: in.TLS.Mode, TrustedProxies: parsePrefixes(in.TrustedProxies), ProxyProtocol: in.ProxyProtocol,
+				Maintenance: sys.InMaintenance(in), MaintenancePage: in.Maintenance.Page, MaintenanceAllow: parsePrefixes(in.Maintenance.Allow), AuthHeaders: reserved}
 			for _, p := range in.Paths {
 				path := sitePath(sys.Name, p, secret)
 				if len(p.Upstreams()) > 0 {
-					path.leadOutward(serving.Outward(s, s.Nodes.At(self), serving.NetworksOf(s, sys.Name), p))
+					path.applyUpstreamPolicy(serving.Outward(s, s.Nodes.At(self), serving.NetworksOf(s, sys.Name), p))
 				}
 				if p.Files != nil && len(p.Backends) > 0 {
 					path.Backends, path.Packages = nil, packageVersions(s.ServiceInstances(sys.Name, p.Backends[0].Service), self)
@@ -134,7 +135,7 @@ func authHeaders(sys state.System) (names []string) {
 	for _, in := range sys.AllIngresses() {
 		for _, p := range in.Paths {
 			if p.Auth != nil {
-				names = append(append(names, p.Auth.Headers...), "Remote-User") // with any name, all sites drop the usual ones too
+				names = append(append(names, p.Auth.Headers...), "Remote-User") // keeps the list non-empty, which makes all sites drop the common identity headers too
 			}
 		}
 	}
@@ -142,7 +143,8 @@ func authHeaders(sys state.System) (names []string) {
 	return slices.Compact(names)
 }
 
-// packageVersions prefers what is installed here, and then the newest. A drained node has no instance, but often still the files.
+// packageVersions returns the versions of a static-file package to try: installed ones first, then the newest. A drained node has no instance, but
+// often still has the files.
 func packageVersions(instances []state.Instance, self string) (trees []string) {
 	for _, installed := range []bool{true, false} {
 		for _, obsolete := range []bool{false, true} {
@@ -158,7 +160,7 @@ func packageVersions(instances []state.Instance, self string) (trees []string) {
 	return trees
 }
 
-// IsPublished reports whether an ingress leads to a service, or will.
+// IsPublished reports whether a service is the backend of a current or upcoming ingress.
 func IsPublished(s *state.State, system, service string) bool {
 	return slices.ContainsFunc(s.Systems.At(system).AllIngresses(), func(in state.Ingress) bool {
 		return slices.ContainsFunc(in.Backends(), func(b state.IngressBackend) bool { return b.Service == service })
@@ -167,7 +169,7 @@ func IsPublished(s *state.State, system, service string) bool {
 
 func sitePath(system string, p state.IngressPath, secret SecretReader) Path {
 	path := Path{Prefix: p.Prefix, StripPrefix: p.StripPrefix, Protocol: p.Protocol, Redirect: p.Redirect, RedirectStatus: p.RedirectStatus,
-		Allow: networks(p.Allow), Headers: p.Headers, MaxBody: p.MaxBody, IdleTimeout: p.IdleTimeout,
+		Allow: parsePrefixes(p.Allow), Headers: p.Headers, MaxBody: p.MaxBody, IdleTimeout: p.IdleTimeout,
 		Exact: p.Exact, Affinity: p.Affinity, Compress: p.Compress, BufferRequests: p.BufferRequests, RequestHeaders: p.RequestHeaders,
 		Auth: p.Auth, Files: p.Files, Upstream: p.Upstream, UpstreamTLS: p.UpstreamTLS, BufferUploads: p.BufferUploads, MaxRequests: p.MaxRequests}
 	for _, b := range p.Backends {
@@ -186,9 +188,9 @@ func sitePath(system string, p state.IngressPath, secret SecretReader) Path {
 	return path
 }
 
-func networks(texts []string) (prefixes []netip.Prefix) {
+func parsePrefixes(texts []string) (prefixes []netip.Prefix) {
 	for _, text := range texts {
-		p, _ := netip.ParsePrefix(text) // the parser has checked it, and an invalid prefix contains no address
+		p, _ := netip.ParsePrefix(text) // the configuration parser has validated it, and an invalid prefix would match no address
 		prefixes = append(prefixes, p)
 	}
 	return prefixes

@@ -5,11 +5,11 @@ import (
 	"slices"
 )
 
-// A proxy of an earlier release runs until its keeper is upgraded, and ignores fields that it does not know. Where that would let
-// a stranger in, the paths are stored under a key that it does not know either, and it answers with 404.
+// A proxy of an earlier release keeps running until its keeper is upgraded, and ignores unknown fields. Where that would bypass access control, the
+// paths are stored under the key Guarded, which it does not know either, so it answers with 404.
 
 type (
-	siteFields Site // without its methods
+	siteFields Site // Site without its JSON methods
 	storedSite struct {
 		siteFields
 		Guarded []Path `json:"guarded_paths,omitempty"`

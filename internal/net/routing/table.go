@@ -1,4 +1,4 @@
-// Package routing derives from State where the connections of a node's services go. It does no I/O.
+// Package routing computes from the cluster State where the connections of a node's services go. It does no I/O.
 package routing
 
 import (
@@ -6,8 +6,8 @@ import (
 	"slices"
 )
 
-// Table is all that one node knows about the traffic between services. The agent computes it, the keeper gives its Redirects and
-// Closed ports to the kernel, and the proxy follows its Routes. It is stored as JSON, so fields are only added.
+// Table is one node's routing table for traffic between services. The agent computes it, the keeper loads its Redirects and Closed ports into the
+// kernel, and the proxy follows its Routes. It is stored as JSON that older processes read, so fields may only be added.
 type Table struct {
 	Node      string          `json:"node"`            // this node's id
 	Peers     map[string]Peer `json:"peers,omitempty"` // the other members, by node id
@@ -15,55 +15,57 @@ type Table struct {
 	Redirects []Redirect      `json:"redirects,omitempty"`
 	Closed    []ClosedPort    `json:"closed,omitempty"`
 	Names     []Name          `json:"names,omitempty"`
-	LastRoute RouteID         `json:"last_route,omitempty"` // the number that was given out last
-	// Draining says that this node is drained or shuts down, so that visitors should come through others.
+	LastRoute RouteID         `json:"last_route,omitempty"` // the route id that was assigned last
+	// Draining means that this node is drained or shutting down, so outside clients should use other nodes.
 	Draining bool `json:"draining,omitempty"`
-	// Agent is where this node's agent takes the connections that must go through the mesh, as HOST:PORT.
+	// Agent is the HOST:PORT at which this node's agent accepts the connections that must go through the QUIC mesh.
 	Agent string `json:"agent,omitempty"`
-	// Hosts has, by node id, the addresses from which the connections of that node's services seem to come.
+	// Hosts has, by node id, the IP addresses that instances see as the source of connections from that node's services.
 	Hosts map[string][]netip.Addr `json:"hosts,omitempty"`
-	// Internal has the full names of this node's containers that may connect only to services.
+	// Internal has the full names of this node's containers that may connect only to other services, and not to the outside.
 	Internal []string `json:"internal,omitempty"`
-	// Presences say which virtual addresses answer a ping. Only a node with containers has them.
+	// Presences say which virtual addresses answer a ping. They are set only on a node that runs containers.
 	Presences []Presence `json:"presences,omitempty"`
-	// Hairpins lead the services of a system to a node that serves its hosts. They have real addresses, and no Full names.
+	// Hairpins make a system's public host names resolve, for its own services, to a node that serves them. They have real IP addresses, and no Full
+	// name.
 	Hairpins []Name `json:"hairpins,omitempty"`
-	// Mirrors has, for each system whose services work on a mirror, the id of the node that has it in custody, or "".
+	// Mirrors has an entry for each system whose services use a mirrored disk: the id of the node that owns the disk, or "" if none does.
 	Mirrors map[string]string `json:"mirrors,omitempty"`
-	// HasMirror says that this node is one of the two of some mirror.
+	// HasMirror means that this node stores one of the two copies of a mirrored disk.
 	HasMirror bool `json:"has_mirror,omitempty"`
-	// CloseNodePorts keeps containers from the ports of the machine's own programs. The agent adds it, from its configuration.
+	// CloseNodePorts blocks containers from connecting to the machine's own programs. The agent sets it from its configuration.
 	CloseNodePorts bool `json:"close_node_ports,omitempty"`
 }
 
-// Peer is another member.
+// Peer describes another member of the cluster.
 type Peer struct {
 	Name string `json:"name"`
 	Down bool   `json:"down,omitempty"`
-	// Addresses are where its mesh listens, as HOST:PORT. State does not have them, so the agent adds them.
+	// Addresses are the HOST:PORT pairs at which the node listens for cluster traffic. State does not have them, so the agent adds them.
 	Addresses []string `json:"addresses,omitempty"`
-	// Unreachable says that it answers neither on the mesh nor by TCP. The agent adds that, too.
+	// Unreachable means that the node answers neither on the QUIC mesh nor by TCP. The agent sets it.
 	Unreachable bool `json:"unreachable,omitempty"`
-	// Published are the addresses at which DNS leads the visitors of some site to it.
+	// Published are the node's IP addresses to which the DNS records of some site point.
 	Published []netip.Addr `json:"published,omitempty"`
-	// Systems are those of a dedicated worker, which may connect only where their services may; none = it may connect everywhere.
+	// Systems lists the systems of a dedicated worker node, which may connect only where their services may. If it is empty, the node may connect
+	// everywhere.
 	Systems []string `json:"systems,omitempty"`
 }
 
-// MayUse reports whether the member may open connections to this node's instances of a route.
+// MayUse reports whether the peer may open connections to this node's instances of a route.
 func (p Peer) MayUse(r Route) bool {
 	return len(p.Systems) == 0 || slices.ContainsFunc(p.Systems, r.Systems.Admit)
 }
 
-// Target names a port of a service, in the same way on every node.
+// Target identifies a port of a service. It means the same on every node.
 type Target struct {
 	System  string `json:"system"`
 	Service string `json:"service"`
 	Port    string `json:"port"`
-	Node    string `json:"node,omitempty"` // only the instances on the node with this id; "" = all
+	Node    string `json:"node,omitempty"` // if set, selects only the instances on the node with this id
 }
 
-// RouteID numbers a Route on its node. A number stays with its Target, and is not soon given to another.
+// RouteID identifies a Route within one node's table. A Target keeps its id, and a freed id is not reused soon.
 type RouteID uint32
 
 // Route says where the connections for a Target go.
@@ -72,23 +74,24 @@ type Route struct {
 	Target
 	// Upstreams has one entry for each node that may get connections, best first.
 	Upstreams []Upstream `json:"upstreams,omitempty"`
-	// Siblings has the sorted indexes of the instances that answer, for each node that runs several.
+	// Siblings has, for each node that runs several instances of the service, the sorted indexes of the instances that are serving.
 	Siblings map[string][]int `json:"siblings,omitempty"`
-	// Expected says that connections wait while no upstream takes them. Otherwise the service is stopped or has failed, and they are refused.
+	// Expected means that connections wait while no upstream accepts them. If it is false, the service is stopped or has failed, and they are
+	// refused.
 	Expected bool `json:"expected,omitempty"`
-	// Vacant marks the route of one node on which no instance runs or is expected.
+	// Vacant marks a route to a single node on which no instance runs or is expected.
 	Vacant bool `json:"vacant,omitempty"`
-	// Exclusive marks a published service that another node may take over. The ingress then holds requests itself: one that waits
-	// at the address of a stopped instance counts as sent, and could not follow.
+	// Exclusive marks a published single-instance service that may fail over to another node. The ingress then holds requests itself: a request that
+	// waits at a stopped instance's address counts as sent, and could not be retried on the new node.
 	Exclusive bool `json:"exclusive,omitempty"`
-	// Fenced has the ids of nodes from which the service was taken over. Open connections to them must be reset.
+	// Fenced has the ids of the nodes from which the service has failed over. Open connections to them must be reset.
 	Fenced []string `json:"fenced,omitempty"`
-	// Shared is the number of a shared or former port that this node passes on to others; 0 = it does not.
+	// Shared is the port number at which this node accepts connections for the route and forwards them to other nodes, or 0 if it does not.
 	Shared int `json:"shared,omitempty"`
-	// ShowsVisitors says that the instances are to see the addresses of that port's clients.
+	// ShowsVisitors means that the instances must see the real IP addresses of the clients at the Shared port.
 	ShowsVisitors bool    `json:"shows_visitors,omitempty"`
 	Systems       Systems `json:"systems,omitempty"`
-	// A route with AnyPort has a Slot, and the keys of the best Instances on this node.
+	// Only a route with AnyPort has these: its Slot, and the keys of the healthiest Instances on this node.
 	Slot      Slot     `json:"slot,omitempty"`
 	Instances []string `json:"instances,omitempty"`
 }
@@ -96,84 +99,86 @@ type Route struct {
 // Upstream is the address of a service on one node.
 type Upstream struct {
 	Node    string `json:"node"`
-	Address string `json:"address"` // HOST:PORT, which only that node's proxy dials
+	Address string `json:"address"` // HOST:PORT; only the proxy on that node dials it
 	// Distance is 0 on this node, 1 in its zone, and 2 elsewhere.
 	Distance int `json:"distance,omitempty"`
-	// LastResort marks an upstream that is ill, on trial, leaving or on a silent node.
+	// LastResort marks an upstream that is unhealthy, in its observation period after an update, leaving, or on an unresponsive node.
 	LastResort bool `json:"last_resort,omitempty"`
-	// Version changes when other instances may be behind Address. A pool must then retire its connections.
+	// Version changes whenever the instances behind Address may have changed. Pooled connections must then be closed.
 	Version string `json:"version"`
-	// Sibling is set by a client that wants one of the instances behind Address.
+	// Sibling is set by a caller that wants a particular one of the instances behind Address.
 	Sibling Sibling `json:"-"`
-	// MustListen is set by a client that would rather be refused than held at Address.
+	// MustListen is set by a caller that wants an error, instead of waiting, if no instance listens behind Address.
 	MustListen bool `json:"-"`
-	// Number is set by a client of a route with AnyPort.
+	// Number is the port to connect to. Callers set it for a route with AnyPort.
 	Number uint16 `json:"-"`
 }
 
-// Sibling is one more than the index of an instance on its node; 0 = any.
+// Sibling selects one of a service's instances on a node. It is the instance's index plus one; 0 means any instance.
 type Sibling uint16
 
-// Index returns the index of a Sibling that is not 0.
+// Index returns the index of the selected instance. s must not be 0.
 func (s Sibling) Index() int { return int(s) - 1 }
 
-// Systems are those whose services may connect; none = everybody.
+// Systems lists the systems whose services may connect. An empty list admits everybody.
 type Systems []string
 
 // Admit reports whether the services of a system may connect.
 func (s Systems) Admit(system string) bool { return len(s) == 0 || slices.Contains(s, system) }
 
-// Redirect changes the destination when a service of this node connects or sends to From. That is a virtual address, or the address
-// of a service on another machine.
+// Redirect is a kernel rule that changes the destination when a local service connects or sends to From. From is a virtual address, or the real
+// address of a service on another machine.
 type Redirect struct {
 	From  netip.AddrPort `json:"from"`
 	Route RouteID        `json:"route"`
-	// Direct is the address of a healthy instance on this node. If it is valid, connections go there and not to the proxy.
+	// Direct, if valid, is the address of a healthy instance on this node. Connections then go there instead of to the proxy.
 	Direct  netip.AddrPort `json:"direct,omitzero"`
 	Systems Systems        `json:"systems,omitempty"`
-	// Apart has the full names of the containers that may not connect, although their system may.
+	// Apart has the full names of the containers that may not connect, although their system is in Systems.
 	Apart []string `json:"apart,omitempty"`
 
-	// With a Slot, From has port 0 and stands for all undeclared ports of a container. The agent adds the port of the slot's front.
+	// If Slot is set, From has port 0 and stands for all undeclared ports of a container. The agent sets FrontPort to the port of the proxy's
+	// listener for that slot.
 	Slot      Slot   `json:"slot,omitempty"`
 	FrontPort uint16 `json:"front_port,omitempty"`
-	// Instances are to such a redirect what Direct is to others. Only containers go there directly.
+	// Instances replaces Direct in a redirect with a Slot: it has the keys of the local containers that other containers connect to without the
+	// proxy.
 	Instances []string `json:"instances,omitempty"`
 }
 
-// ClosedPort is an address of this node that no other machine may reach, and of its own services only those of Systems.
+// ClosedPort is a port of this node that other machines may not reach. Of the local services, only those of Systems may connect.
 type ClosedPort struct {
 	Host    string   `json:"host"`
 	Port    int      `json:"port"`
 	Systems Systems  `json:"systems"`
-	Apart   []string `json:"apart,omitempty"` // as in Redirect
+	Apart   []string `json:"apart,omitempty"` // see Redirect.Apart
 }
 
-// Name is a virtual address and what it is called.
+// Name is a virtual IP address with the host names that resolve to it.
 type Name struct {
 	Address netip.Addr `json:"address"`
 	System  string     `json:"system"`
 	Service string     `json:"service"`
-	Node    string     `json:"node,omitempty"` // as in Target
-	Full    string     `json:"full"`           // valid in every system
-	Short   []string   `json:"short"`          // valid in System
-	// Abroad has those of Short that are valid in other systems, through a shared network.
+	Node    string     `json:"node,omitempty"` // if set, the name selects only the instances on the node with this id
+	Full    string     `json:"full"`           // the fully qualified name, which resolves in every system
+	Short   []string   `json:"short"`          // names that resolve only in System
+	// Abroad has, by system, the names from Short that also resolve in another system that shares a network.
 	Abroad map[string][]string `json:"abroad,omitempty"`
 }
 
-// The proxy has one listener on the loopback device, the front. The address at which a connection arrives there names its route.
+// The proxy has one main listener on the loopback device, called the front. The destination address of a connection to it encodes the route id.
 const (
-	frontBits = 22
+	routeIDBits = 22
 	// MaxRouteID is the highest RouteID; the lowest is 1.
-	MaxRouteID RouteID = 1<<frontBits - 1
+	MaxRouteID RouteID = 1<<routeIDBits - 1
 )
 
-// Front returns the route's address in 127.128.0.0/10.
+// Front returns the loopback address in 127.128.0.0/10 that encodes the route id.
 func (id RouteID) Front() netip.Addr {
 	return netip.AddrFrom4([4]byte{127, 128 | byte(id>>16), byte(id >> 8), byte(id)})
 }
 
-// RouteAt is the inverse of Front.
+// RouteAt decodes the route id from a loopback address. It is the inverse of RouteID.Front.
 func RouteAt(front netip.Addr) (RouteID, bool) {
 	if front = front.Unmap(); !front.Is4() {
 		return 0, false

@@ -13,81 +13,81 @@ import (
 	"github.com/isonomia-mesh/isonomia/model/state"
 )
 
-// fitness orders the instances of a service, the best first.
-type fitness int
+// instanceFitness ranks how suitable an instance is for new connections; lower is better.
+type instanceFitness int
 
 const (
-	fit      fitness = iota
-	obsolete         // healthy, but about to be replaced
-	onTrial
-	doubtful // ill, on a silent node, or waiting for its peers
-	absent
+	fitnessHealthy  instanceFitness = iota
+	fitnessObsolete                 // healthy, but about to be replaced
+	fitnessOnTrial
+	fitnessDoubtful // unhealthy, on an unresponsive node, or waiting for its peers
+	fitnessNotServing
 )
 
-func (b *builder) fitness(r *state.Instance) fitness {
-	return max(b.ownFitness(r), b.carrierFitness(r))
+func (b *tableBuilder) fitnessOf(r *state.Instance) instanceFitness {
+	return max(b.ownFitness(r), b.hostServerFitness(r))
 }
 
-func (b *builder) ownFitness(r *state.Instance) fitness {
+func (b *tableBuilder) ownFitness(r *state.Instance) instanceFitness {
 	switch {
 	case r.HasPeers && r.Phase == state.Starting, r.IsUnready():
-		return doubtful
+		return fitnessDoubtful
 	case !reconcile.Serves(*r):
-		return absent
+		return fitnessNotServing
 	case !r.Answers() || b.local.Ill[r.Key] != "":
-		return doubtful
+		return fitnessDoubtful
 	case r.Trial:
-		return onTrial
+		return fitnessOnTrial
 	case r.Obsolete:
-		return obsolete
+		return fitnessObsolete
 	}
-	return fit
+	return fitnessHealthy
 }
 
-// route returns the route to the given instances, which all have the target's port.
-func (b *builder) route(target Target, instances []*state.Instance) Route {
+// buildRoute returns the route to the given instances, which must all have the target's port.
+func (b *tableBuilder) buildRoute(target Target, instances []*state.Instance) Route {
 	port := state.Reservation{System: target.System, Service: target.Service, Name: target.Port}
-	route := Route{ID: b.routeID(target), Target: target, Fenced: b.fenced(target, instances)}
-	route.Systems = b.admitted(instances, func(*state.Instance) string { return target.Port })
-	// The port of one node refuses connections where it would without the proxy.
+	route := Route{ID: b.routeID(target), Target: target, Fenced: b.fencedNodes(target, instances)}
+	route.Systems = b.admittedSystems(instances, func(*state.Instance) string { return target.Port })
+	// A route to a single node refuses connections in the same cases as a direct connection would.
 	route.Expected = reconcile.Expected(b.s, port) &&
 		(target.Node == "" || slices.ContainsFunc(instances, func(r *state.Instance) bool { return r.Spec.Floating && !r.Obsolete }))
-	route.Vacant = target.Node != "" && !route.Expected && !slices.ContainsFunc(instances, func(r *state.Instance) bool { return mayAnswer(r, target.Port) })
-	staysAwakeAlone := func(r *state.Instance) bool { return r.Exclusive && r.OnDemand == nil } // only a held client wakes a service
+	route.Vacant = target.Node != "" && !route.Expected && !slices.ContainsFunc(instances, func(r *state.Instance) bool { return mayBeListening(r, target.Port) })
+	staysAwakeAlone := func(r *state.Instance) bool { return r.Exclusive && r.OnDemand == nil } // on-demand services are excluded, because only a client that waits at the address wakes them
 	route.Exclusive = len(b.table.Peers) > 0 && len(filterInstances(instances, staysAwakeAlone)) == len(instances) && IsPublished(b.s, target.System, target.Service)
-	replaced := slices.ContainsFunc(instances, func(r *state.Instance) bool { return b.fitness(r) == fit })
-	primary := b.primaryOf(instances)
+	replaced := slices.ContainsFunc(instances, func(r *state.Instance) bool { return b.fitnessOf(r) == fitnessHealthy })
+	primary := b.primaryNode(instances)
 	for _, here := range groupByNode(instances) {
-		best := slices.MinFunc(reconcile.Reachable(b.s, here), func(x, y *state.Instance) int { return cmp.Compare(b.fitness(x), b.fitness(y)) })
-		fitness := b.fitness(best)
-		if fitness == absent && target.Node == "" || slices.Contains(route.Fenced, best.Node) || primary != "" && best.Node != primary {
+		best := slices.MinFunc(reconcile.Reachable(b.s, here), func(x, y *state.Instance) int { return cmp.Compare(b.fitnessOf(x), b.fitnessOf(y)) })
+		fitness := b.fitnessOf(best)
+		if fitness == fitnessNotServing && target.Node == "" || slices.Contains(route.Fenced, best.Node) || primary != "" && best.Node != primary {
 			continue
 		}
 		route.Upstreams = append(route.Upstreams, Upstream{
 			Node: best.Node, Address: net.JoinHostPort(best.Spec.Host, strconv.Itoa(best.Spec.Ports[target.Port])),
-			Distance: b.distance(best.Node), LastResort: fitness > obsolete || replaced && leave(here), Version: version(here),
+			Distance: b.distance(best.Node), LastResort: fitness > fitnessObsolete || replaced && allObsolete(here), Version: hashInstanceStates(here),
 		})
 		b.addSiblings(&route, here)
 		if target.Node == "" && route.Shared == 0 {
-			b.addRelay(&route, best)
+			b.markRelayedPort(&route, best)
 		}
 	}
-	slices.SortStableFunc(route.Upstreams, func(x, y Upstream) int { return cmp.Compare(b.rank(x), b.rank(y)) })
+	slices.SortStableFunc(route.Upstreams, func(x, y Upstream) int { return cmp.Compare(b.upstreamSortKey(x), b.upstreamSortKey(y)) })
 	return route
 }
 
-// addRelay notes whether this node passes the route's port on to an instance.
-func (b *builder) addRelay(route *Route, to *state.Instance) {
+// markRelayedPort sets route.Shared if this node listens on the route's port number and forwards its connections to the instance to.
+func (b *tableBuilder) markRelayedPort(route *Route, to *state.Instance) {
 	port := state.Reservation{System: to.System, Service: to.Service, Name: route.Port, Scope: to.Spec.Scopes[route.Port], Number: to.Spec.Ports[route.Port]}
-	if b.answersHere(to, route.Port) && reconcile.Relays(b.s, b.local.Node, port) {
+	if b.isPortOpenLocally(to, route.Port) && reconcile.Relays(b.s, b.local.Node, port) {
 		route.Shared = port.Number
-		// Such connections pass by the instance's address, which would take a service on demand for idle.
+		// Such connections bypass the instance's address, so an on-demand service would wrongly seem idle.
 		route.ShowsVisitors = port.Scope == state.PortFixed && hasOwnNetwork(to) && to.OnDemand == nil
 	}
 }
 
-// answersHere reports whether a port of an instance has its number on this node, wherever the instance runs.
-func (b *builder) answersHere(r *state.Instance, port string) bool {
+// isPortOpenLocally reports whether this node listens on an instance's port number, wherever the instance runs.
+func (b *tableBuilder) isPortOpenLocally(r *state.Instance, port string) bool {
 	if scope := r.Spec.Scopes[port]; scope != state.PortFixed {
 		return scope == state.PortShared
 	}
@@ -95,8 +95,8 @@ func (b *builder) answersHere(r *state.Instance, port string) bool {
 	return ok && former.System == r.System && former.Service == r.Service
 }
 
-// addSiblings goes by State alone, so that all nodes send a visitor to the same instance.
-func (b *builder) addSiblings(route *Route, here []*state.Instance) {
+// addSiblings lists the serving instances on one node. It uses only State, so that all nodes send a client with affinity to the same instance.
+func (b *tableBuilder) addSiblings(route *Route, here []*state.Instance) {
 	var indexes []int
 	for _, r := range here {
 		if r.PerNode && r.Answers() {
@@ -113,7 +113,7 @@ func (b *builder) addSiblings(route *Route, here []*state.Instance) {
 	route.Siblings[here[0].Node] = slices.Compact(indexes)
 }
 
-// EachInstance returns the upstreams, with one for each instance where a node runs several.
+// EachInstance returns the route's upstreams, with a separate entry for each instance on a node that runs several.
 func (r Route) EachInstance() (all []Upstream) {
 	for _, u := range r.Upstreams {
 		if len(r.Siblings[u.Node]) == 0 {
@@ -127,55 +127,55 @@ func (r Route) EachInstance() (all []Upstream) {
 	return all
 }
 
-// Distances of upstreams.
+// The values of Upstream.Distance.
 const (
-	sameNode = iota
-	sameZone
-	elsewhere
-	distances
+	distanceSameNode = iota
+	distanceSameZone
+	distanceOtherZone
+	numDistances
 )
 
-func (b *builder) rank(u Upstream) int {
+func (b *tableBuilder) upstreamSortKey(u Upstream) int {
 	switch {
 	case b.table.Peers[u.Node].Down:
-		return u.Distance + 2*distances
+		return u.Distance + 2*numDistances
 	case u.LastResort:
-		return u.Distance + distances
+		return u.Distance + numDistances
 	}
 	return u.Distance
 }
 
-func (b *builder) distance(node string) int {
+func (b *tableBuilder) distance(node string) int {
 	switch {
 	case node == b.local.Node:
-		return sameNode
+		return distanceSameNode
 	case b.s.Nodes.At(node).Attributes[state.AttrZone] == b.s.Nodes.At(b.local.Node).Attributes[state.AttrZone]:
-		return sameZone
+		return distanceSameZone
 	}
-	return elsewhere
+	return distanceOtherZone
 }
 
-// leave reports whether the instances on one node have no successor there.
-func leave(here []*state.Instance) bool {
+// allObsolete reports whether all given instances of one node are to be stopped, so that they have no successor there.
+func allObsolete(here []*state.Instance) bool {
 	return !slices.ContainsFunc(here, func(r *state.Instance) bool { return !r.Obsolete })
 }
 
-func version(here []*state.Instance) string {
+func hashInstanceStates(here []*state.Instance) string {
 	sum := fnv.New64a()
 	for _, r := range here {
-		_, _ = fmt.Fprintln(sum, r.Key, r.Phase, r.Claim, r.Trial, r.Obsolete) // a hash takes all
+		_, _ = fmt.Fprintln(sum, r.Key, r.Phase, r.Claim, r.Trial, r.Obsolete) // writing to a hash never fails
 	}
 	return strconv.FormatUint(sum.Sum64(), 36)
 }
 
-// fenced returns the nodes on which an exclusive service may still run although another has taken it over.
-func (b *builder) fenced(target Target, instances []*state.Instance) []string {
+// fencedNodes returns the nodes on which an exclusive service may still be running although it has failed over to another node.
+func (b *tableBuilder) fencedNodes(target Target, instances []*state.Instance) []string {
 	if !slices.ContainsFunc(instances, func(r *state.Instance) bool { return r.Exclusive }) {
 		return nil
 	}
 	var fenced []string
-	primary := b.primaryOf(instances)
-	for _, node := range b.formerNodes(target) {
+	primary := b.primaryNode(instances)
+	for _, node := range b.nodesWithPossibleConns(target) {
 		if primary != "" && node != primary || primary == "" && reconcile.TakenOver(b.s, state.InstanceSpec{System: target.System, Service: target.Service, Node: node, Exclusive: true}) {
 			fenced = append(fenced, node)
 		}
@@ -183,9 +183,9 @@ func (b *builder) fenced(target Target, instances []*state.Instance) []string {
 	return fenced
 }
 
-// formerNodes returns the nodes to which connections for a target may be open, sorted.
-func (b *builder) formerNodes(target Target) []string {
-	before := b.previous[target] // State forgets a node that was removed
+// nodesWithPossibleConns returns the sorted ids of the nodes to which connections for a target may still be open.
+func (b *tableBuilder) nodesWithPossibleConns(target Target) []string {
+	before := b.previous[target] // the previous table also knows the nodes that State has already removed
 	nodes := slices.Concat(b.down, before.Fenced)
 	for _, u := range before.Upstreams {
 		nodes = append(nodes, u.Node)
@@ -194,7 +194,7 @@ func (b *builder) formerNodes(target Target) []string {
 	return slices.Compact(nodes)
 }
 
-// LeadsTo reports whether the route has an upstream on a node.
+// LeadsTo reports whether the route has an upstream on the given node.
 func (r Route) LeadsTo(node string) bool {
 	return slices.ContainsFunc(r.Upstreams, func(u Upstream) bool { return u.Node == node })
 }

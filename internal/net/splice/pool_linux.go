@@ -13,18 +13,18 @@ import (
 )
 
 const (
-	pipeSize   = 512 << 10
-	sparePipes = 8
+	pipeSize      = 512 << 10
+	maxSparePipes = 8
 )
 
-// Pool joins TCP connections so that they survive an exec of this process. All their data stay in the kernel, and a direction
-// has a pipe only while data are in it.
+// Pool forwards between pairs of TCP connections so that they survive an exec of this process. All data stays in the kernel, and a direction holds a
+// pipe only while data is in it.
 type Pool struct {
-	spare chan *pipe
-	still sync.RWMutex // held for reading while the state of a pair changes
+	spare    chan *pipe
+	freezeMu sync.RWMutex // read-locked while a pair's state changes; Freeze takes the write lock
 
 	mu    sync.Mutex // guards pairs
-	pairs map[*pair]struct{}
+	pairs map[*connPair]struct{}
 }
 
 type pipe struct{ r, w, filled int }
@@ -35,28 +35,30 @@ func (p *pipe) close() {
 }
 
 type (
-	pair [2]side
-	side struct {
+	connPair [2]pairSide
+	pairSide struct {
 		*End
 		raw    syscall.RawConn
-		unsent *pipe // to this side
+		unsent *pipe // data that waits to be written to this side; nil if there is none
 	}
 )
 
 // NewPool returns an empty Pool.
-func NewPool() *Pool { return &Pool{spare: make(chan *pipe, sparePipes), pairs: map[*pair]struct{}{}} }
+func NewPool() *Pool {
+	return &Pool{spare: make(chan *pipe, maxSparePipes), pairs: map[*connPair]struct{}{}}
+}
 
-// Join is like the function Join, but works in the background and calls done at the end.
+// Join is like the package's function Join, but runs in the background and calls done when both directions have ended.
 func (p *Pool) Join(ctx context.Context, a, b *net.TCPConn, done func()) {
-	p.run(ctx, &pair{newSide(a), newSide(b)}, done)
+	p.run(ctx, &connPair{newPairSide(a), newPairSide(b)}, done)
 }
 
-func newSide(c *net.TCPConn) side {
-	raw, _ := c.SyscallConn() // fails only for nil
-	return side{End: NewEnd(c), raw: raw}
+func newPairSide(c *net.TCPConn) pairSide {
+	raw, _ := c.SyscallConn() // fails only for a nil connection
+	return pairSide{End: NewEnd(c), raw: raw}
 }
 
-func (p *Pool) run(ctx context.Context, both *pair, done func()) {
+func (p *Pool) run(ctx context.Context, both *connPair, done func()) {
 	p.mu.Lock()
 	p.pairs[both] = struct{}{}
 	p.mu.Unlock()
@@ -66,16 +68,16 @@ func (p *Pool) run(ctx context.Context, both *pair, done func()) {
 		defer context.AfterFunc(ctx, func() { Reset(a.Conn); Reset(b.Conn) })()
 		var back sync.WaitGroup
 		doneA, doneB := make(chan struct{}), make(chan struct{})
-		back.Go(func() { p.pass(ctx, a, b, doneA, doneB) })
-		p.pass(ctx, b, a, doneB, doneA)
+		back.Go(func() { p.copyDirection(ctx, a, b, doneA, doneB) })
+		p.copyDirection(ctx, b, a, doneB, doneA)
 		back.Wait()
 		p.remove(both)
 	}()
 }
 
-func (p *Pool) remove(both *pair) {
-	p.still.RLock()
-	defer p.still.RUnlock()
+func (p *Pool) remove(both *connPair) {
+	p.freezeMu.RLock()
+	defer p.freezeMu.RUnlock()
 	for _, s := range both {
 		if _ = s.Close(); s.unsent != nil {
 			s.unsent.close()
@@ -86,22 +88,22 @@ func (p *Pool) remove(both *pair) {
 	delete(p.pairs, both)
 }
 
-func (p *Pool) pass(ctx context.Context, to, from *side, done chan<- struct{}, other <-chan struct{}) {
+func (p *Pool) copyDirection(ctx context.Context, to, from *pairSide, done chan<- struct{}, other <-chan struct{}) {
 	err := p.copy(to, from)
 	close(done)
 	if err == nil && !from.wasReset() {
-		p.still.RLock()
-		defer p.still.RUnlock()
+		p.freezeMu.RLock()
+		defer p.freezeMu.RUnlock()
 		to.CloseWrite()
 		return
 	}
 	PassEnd(ctx, to.End, from.End, cmp.Or(err, error(syscall.ECONNRESET)), other)
 }
 
-func (p *Pool) copy(to, from *side) error {
+func (p *Pool) copy(to, from *pairSide) error {
 	var failed error
-	fill := func(fd uintptr) bool { failed = p.fill(to, int(fd)); return !errors.Is(failed, unix.EAGAIN) }
-	flush := func(fd uintptr) bool { failed = p.flush(to, int(fd)); return !errors.Is(failed, unix.EAGAIN) }
+	fill := func(fd uintptr) bool { failed = p.fillPipe(to, int(fd)); return !errors.Is(failed, unix.EAGAIN) }
+	flush := func(fd uintptr) bool { failed = p.drainPipe(to, int(fd)); return !errors.Is(failed, unix.EAGAIN) }
 	for {
 		if to.unsent == nil {
 			if err := from.raw.Read(fill); err != nil || to.unsent == nil {
@@ -114,26 +116,26 @@ func (p *Pool) copy(to, from *side) error {
 	}
 }
 
-func (p *Pool) fill(to *side, from int) (err error) {
-	p.still.RLock()
-	defer p.still.RUnlock()
+func (p *Pool) fillPipe(to *pairSide, from int) (err error) {
+	p.freezeMu.RLock()
+	defer p.freezeMu.RUnlock()
 	if to.unsent, err = p.takePipe(); err == nil {
-		to.unsent.filled, err = move(to.unsent.w, from)
-		p.returnEmpty(to)
+		to.unsent.filled, err = spliceNonBlocking(to.unsent.w, from)
+		p.releasePipeIfEmpty(to)
 	}
 	return err
 }
 
-func (p *Pool) flush(to *side, fd int) error {
-	p.still.RLock()
-	defer p.still.RUnlock()
-	n, err := move(fd, to.unsent.r)
+func (p *Pool) drainPipe(to *pairSide, fd int) error {
+	p.freezeMu.RLock()
+	defer p.freezeMu.RUnlock()
+	n, err := spliceNonBlocking(fd, to.unsent.r)
 	to.unsent.filled -= n
-	p.returnEmpty(to)
+	p.releasePipeIfEmpty(to)
 	return err
 }
 
-func move(to, from int) (int, error) {
+func spliceNonBlocking(to, from int) (int, error) {
 	for {
 		if n, err := unix.Splice(from, nil, to, nil, pipeSize, unix.SPLICE_F_NONBLOCK); !errors.Is(err, unix.EINTR) {
 			return max(0, int(n)), err
@@ -151,11 +153,11 @@ func (p *Pool) takePipe() (*pipe, error) {
 	if err := unix.Pipe2(ends[:], unix.O_CLOEXEC|unix.O_NONBLOCK); err != nil {
 		return nil, err
 	}
-	_, _ = unix.FcntlInt(uintptr(ends[0]), unix.F_SETPIPE_SZ, pipeSize) // a small one is only slower
+	_, _ = unix.FcntlInt(uintptr(ends[0]), unix.F_SETPIPE_SZ, pipeSize) // if this fails, the smaller default pipe is only slower
 	return &pipe{r: ends[0], w: ends[1]}, nil
 }
 
-func (p *Pool) returnEmpty(s *side) {
+func (p *Pool) releasePipeIfEmpty(s *pairSide) {
 	if s.unsent.filled > 0 {
 		return
 	}
@@ -167,7 +169,7 @@ func (p *Pool) returnEmpty(s *side) {
 	s.unsent = nil
 }
 
-// KeptSide is one connection of a pair, as descriptors for the next program.
+// KeptSide describes one connection of a pair by its file descriptors, for the program that runs after an exec.
 type KeptSide struct {
 	Socket int    `json:"socket"`
 	Pipe   [2]int `json:"pipe,omitzero"`
@@ -177,11 +179,11 @@ type KeptSide struct {
 
 // Freeze pauses all copying until thaw is called.
 func (p *Pool) Freeze() (thaw func()) {
-	p.still.Lock()
-	return p.still.Unlock
+	p.freezeMu.Lock()
+	return p.freezeMu.Unlock
 }
 
-// Keep describes a frozen Pool. inherit duplicates a descriptor so that it survives an exec.
+// Keep describes the connections of a frozen Pool, for Adopt. inherit duplicates a descriptor so that it survives an exec.
 func (p *Pool) Keep(inherit func(fd int) (int, error)) (kept [][2]KeptSide, failed error) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -190,24 +192,24 @@ func (p *Pool) Keep(inherit func(fd int) (int, error)) (kept [][2]KeptSide, fail
 		failed = cmp.Or(failed, err)
 		return fd
 	}
-	describe := func(s side, socket int) KeptSide {
+	describe := func(s pairSide, socket int) KeptSide {
 		k := KeptSide{Socket: dup(socket), Shut: s.shut.Load()}
 		if s.unsent != nil {
 			k.Pipe, k.Unsent = [2]int{dup(s.unsent.r), dup(s.unsent.w)}, s.unsent.filled
 		}
 		return k
 	}
-	for both := range p.pairs { // one with a closed side is being reset, which the exec completes
-		both[0].control(func(a int) {
-			both[1].control(func(b int) { kept = append(kept, [2]KeptSide{describe(both[0], a), describe(both[1], b)}) })
+	for both := range p.pairs { // skips a pair with a closed side: it is being reset, and the exec completes that
+		both[0].withFD(func(a int) {
+			both[1].withFD(func(b int) { kept = append(kept, [2]KeptSide{describe(both[0], a), describe(both[1], b)}) })
 		})
 	}
 	return kept, failed
 }
 
-// Adopt goes on with a pair that Keep described.
+// Adopt resumes forwarding for a pair that Keep described before the exec.
 func (p *Pool) Adopt(ctx context.Context, kept [2]KeptSide) error {
-	var both pair
+	var both connPair
 	for i, k := range kept {
 		file := os.NewFile(uintptr(k.Socket), "joined")
 		c, err := net.FileConn(file)
@@ -215,7 +217,7 @@ func (p *Pool) Adopt(ctx context.Context, kept [2]KeptSide) error {
 		if err != nil {
 			return err
 		}
-		both[i] = newSide(c.(*net.TCPConn))
+		both[i] = newPairSide(c.(*net.TCPConn))
 		if both[i].shut.Store(k.Shut); k.Unsent > 0 {
 			both[i].unsent = &pipe{k.Pipe[0], k.Pipe[1], k.Unsent}
 		}

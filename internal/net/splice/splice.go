@@ -1,5 +1,5 @@
-// Package splice forwards connections so that each side sees how the other ended: a close as a close, a half-close as a
-// half-close, and anything else as a reset. A transfer that broke off must never look complete.
+// Package splice forwards connections so that each side sees how the other ended: a close as a close, a half-close as a half-close, and anything else
+// as a reset. An interrupted transfer must never look complete.
 package splice
 
 import (
@@ -17,9 +17,9 @@ import (
 )
 
 const (
-	// FlushTimeout is how long a reset waits for the data that came before it.
-	FlushTimeout = time.Second
-	flushPoll    = 10 * time.Millisecond
+	// FlushTimeout is how long a reset is delayed so that the data sent before it can be delivered.
+	FlushTimeout      = time.Second
+	flushPollInterval = 10 * time.Millisecond
 )
 
 // End is one side of a forwarded connection.
@@ -28,9 +28,9 @@ type End struct {
 	shut atomic.Bool // CloseWrite was called
 }
 
-// Guard makes the kernel reset c if this process dies. Without it the kernel would close c in order.
+// Guard makes the kernel reset c if this process dies. Otherwise the kernel would close c cleanly, and a partial transfer would look complete.
 func Guard(c net.Conn) {
-	if tcp, ok := c.(*net.TCPConn); ok { // a Unix socket has no reset
+	if tcp, ok := c.(*net.TCPConn); ok { // only TCP; a Unix socket cannot be reset
 		_ = tcp.SetLinger(0)
 	}
 }
@@ -44,13 +44,13 @@ func Reset(c net.Conn) {
 	_ = c.Close()
 }
 
-// NewEnd guards c until the End is closed.
+// NewEnd wraps c, and calls Guard so that c is reset unless the End is closed cleanly.
 func NewEnd(c net.Conn) *End {
 	Guard(c)
 	return &End{Conn: c}
 }
 
-// Read returns io.EOF only after an orderly end.
+// Read returns io.EOF only if the peer closed cleanly, and ECONNRESET after a reset.
 func (e *End) Read(b []byte) (int, error) {
 	n, err := e.Conn.Read(b)
 	if err == io.EOF && e.wasReset() {
@@ -59,27 +59,27 @@ func (e *End) Read(b []byte) (int, error) {
 	return n, err
 }
 
-// wasReset tells a reset from a close. The kernel reports a reset only once: if a write got it, reads find a plain end.
-func (e *End) wasReset() bool { return e.dead() && !e.shut.Load() }
+// wasReset reports whether the connection ended with a reset. The kernel reports a reset only once: if a write got the error, reads see a plain EOF.
+func (e *End) wasReset() bool { return e.isTCPClosed() && !e.shut.Load() }
 
-// dead reports whether TCP has ended in both directions.
-func (e *End) dead() (dead bool) {
-	e.control(func(fd int) {
+// isTCPClosed reports whether the TCP connection has ended in both directions.
+func (e *End) isTCPClosed() (dead bool) {
+	e.withFD(func(fd int) {
 		info, err := unix.GetsockoptTCPInfo(fd, unix.IPPROTO_TCP, unix.TCP_INFO)
 		dead = err == nil && info.State == unix.BPF_TCP_CLOSE
 	})
 	return dead
 }
 
-// CloseWrite ends the sending direction.
+// CloseWrite half-closes the connection: it ends the sending direction.
 func (e *End) CloseWrite() {
 	e.shut.Store(true)
 	if c, ok := e.Conn.(interface{ CloseWrite() error }); ok {
-		_ = c.CloseWrite() // the reader learns of a broken connection
+		_ = c.CloseWrite() // if the connection is broken, the next read reports it
 	}
 }
 
-// Close ends the connection in order. Data written before are still delivered.
+// Close closes the connection cleanly. Data that was already written is still delivered.
 func (e *End) Close() error {
 	if tcp, ok := e.Conn.(*net.TCPConn); ok {
 		_ = tcp.SetLinger(-1)
@@ -87,23 +87,23 @@ func (e *End) Close() error {
 	return e.Conn.Close()
 }
 
-// Abort delivers the data written so far, as a direct connection would, and then resets.
+// Abort waits briefly until the data written so far is delivered, as on a direct connection, and then resets the connection.
 func (e *End) Abort(ctx context.Context) {
-	wait.Retry(ctx, FlushTimeout, flushPoll, func() bool {
+	wait.Retry(ctx, FlushTimeout, flushPollInterval, func() bool {
 		unsent := 0
-		e.control(func(fd int) { unsent, _ = unix.IoctlGetInt(fd, unix.SIOCOUTQ) })
-		return unsent == 0 || e.dead()
+		e.withFD(func(fd int) { unsent, _ = unix.IoctlGetInt(fd, unix.SIOCOUTQ) })
+		return unsent == 0 || e.isTCPClosed()
 	})
 	Reset(e.Conn)
 }
 
-// LimitUnsent bounds the kernel's memory for a peer that does not read. Data in flight do not count.
+// LimitUnsent limits the data that the kernel buffers for a peer that does not read. Data in flight does not count.
 func (e *End) LimitUnsent(bytes int) {
-	e.control(func(fd int) { _ = unix.SetsockoptInt(fd, unix.IPPROTO_TCP, unix.TCP_NOTSENT_LOWAT, bytes) })
+	e.withFD(func(fd int) { _ = unix.SetsockoptInt(fd, unix.IPPROTO_TCP, unix.TCP_NOTSENT_LOWAT, bytes) })
 }
 
-// control calls f if the connection is an open socket.
-func (e *End) control(f func(fd int)) {
+// withFD calls f with the connection's file descriptor, if it is an open socket.
+func (e *End) withFD(f func(fd int)) {
 	if c, ok := e.Conn.(syscall.Conn); ok {
 		if raw, err := c.SyscallConn(); err == nil {
 			_ = raw.Control(func(fd uintptr) { f(int(fd)) })
@@ -111,36 +111,36 @@ func (e *End) control(f func(fd int)) {
 	}
 }
 
-// Join copies in both directions until both have ended, closes a and b, and returns how many bytes each was sent. The
-// end of ctx resets both.
+// Join copies between a and b until both directions have ended, closes both, and returns the bytes sent to each. When ctx ends, both are reset.
 func Join(ctx context.Context, a, b net.Conn) (toA, toB uint64) {
 	endA, endB := NewEnd(a), NewEnd(b)
 	defer context.AfterFunc(ctx, func() { Reset(a); Reset(b) })()
 	var back sync.WaitGroup
 	doneA, doneB := make(chan struct{}), make(chan struct{})
-	back.Go(func() { toA = pass(ctx, endA, endB, doneA, doneB) })
-	toB = pass(ctx, endB, endA, doneB, doneA)
+	back.Go(func() { toA = copyDirection(ctx, endA, endB, doneA, doneB) })
+	toB = copyDirection(ctx, endB, endA, doneB, doneA)
 	back.Wait()
 	_ = endA.Close()
 	_ = endB.Close()
 	return toA, toB
 }
 
-// pass copies one direction and then closes done. other is the done of the opposite direction.
-func pass(ctx context.Context, to, from *End, done chan<- struct{}, other <-chan struct{}) uint64 {
-	n, err := io.Copy(to.Conn, from.Conn) // bare sockets, for splice(2)
+// copyDirection copies one direction and then closes done. other is the opposite direction's done channel.
+func copyDirection(ctx context.Context, to, from *End, done chan<- struct{}, other <-chan struct{}) uint64 {
+	n, err := io.Copy(to.Conn, from.Conn) // pass the bare sockets, so that io.Copy can use splice(2)
 	close(done)
 	PassEnd(ctx, to, from, err, other)
 	return uint64(n)
 }
 
-// PassEnd passes on the end of one direction, whose copying has returned err. other is closed when the opposite copying has returned.
+// PassEnd propagates the end of one direction, whose copy returned err, as a half-close or a reset. other is closed when the opposite copy has
+// returned.
 func PassEnd(ctx context.Context, to, from *End, err error, other <-chan struct{}) {
 	if err == nil && !from.wasReset() {
 		to.CloseWrite()
 		return
 	}
-	if to.dead() { // its last words may be unread, such as the refusal of an upload
+	if to.isTCPClosed() { // first forward the peer's last data, such as an HTTP response that refuses an upload
 		wait.For(ctx, FlushTimeout, other)
 	}
 	to.Abort(ctx)

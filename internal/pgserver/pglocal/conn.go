@@ -16,26 +16,27 @@ import (
 // Superuser is the role that the private socket admits without a password. It is also the name of the maintenance database.
 const Superuser = "postgres"
 
-// NoStandby is a name that no standby has. As synchronous_standby_names, it makes commits wait for ever.
+// NoStandby is a name that no standby has. Setting synchronous_standby_names to it makes commits wait forever.
 const NoStandby = "isonomia_blocked"
 
-// Conn is one session of the superuser. It is not safe for concurrent use. A call whose context ends closes it, even if the server hangs.
+// Conn is one superuser session. It is not safe for concurrent use. If a call's context ends, the connection is closed, even if the server hangs.
 type Conn struct {
 	socket  net.Conn
 	db      *sql.DB
 	session *sql.Conn
 }
 
-// dialed hands an open connection to the driver.
-type dialed struct{ net.Conn }
+type existingConnDialer struct{ net.Conn }
 
-func (d dialed) Dial(_, _ string) (net.Conn, error) { return d.Conn, nil }
+func (d existingConnDialer) Dial(_, _ string) (net.Conn, error) { return d.Conn, nil }
 
-func (d dialed) DialTimeout(_, _ string, _ time.Duration) (net.Conn, error) { return d.Conn, nil }
+func (d existingConnDialer) DialTimeout(_, _ string, _ time.Duration) (net.Conn, error) {
+	return d.Conn, nil
+}
 
 // Connect opens a session on a database of the server whose socket is in dir.
 func Connect(ctx context.Context, dir, database string) (*Conn, error) {
-	at, socket, err := dialIn(ctx, dir)
+	at, socket, err := dialSocketIn(ctx, dir)
 	if err != nil {
 		return nil, err
 	}
@@ -45,9 +46,9 @@ func Connect(ctx context.Context, dir, database string) (*Conn, error) {
 	if err != nil {
 		return nil, errors.Join(err, socket.Close())
 	}
-	connector.Dialer(dialed{socket})
+	connector.Dialer(existingConnDialer{socket})
 	c := &Conn{socket: socket, db: sql.OpenDB(connector)}
-	err = c.within(ctx, func(ctx context.Context) (err error) {
+	err = c.runOrClose(ctx, func(ctx context.Context) (err error) {
 		c.session, err = c.db.Conn(ctx)
 		return err
 	})
@@ -58,8 +59,7 @@ func Connect(ctx context.Context, dir, database string) (*Conn, error) {
 	return c, nil
 }
 
-// dialIn connects to the socket in dir.
-func dialIn(ctx context.Context, dir string) (Socket, net.Conn, error) {
+func dialSocketIn(ctx context.Context, dir string) (Socket, net.Conn, error) {
 	at, err := FindSocket(dir)
 	if err != nil {
 		return at, nil, err
@@ -71,8 +71,8 @@ func dialIn(ctx context.Context, dir string) (Socket, net.Conn, error) {
 	return at, socket, err
 }
 
-// within hides the end of ctx from the driver, which would ask the server to cancel and wait for its answer.
-func (c *Conn) within(ctx context.Context, call func(context.Context) error) error {
+// runOrClose runs call, and closes the socket if ctx ends. The driver must not see the cancellation, or it would wait for a server that may hang.
+func (c *Conn) runOrClose(ctx context.Context, call func(context.Context) error) error {
 	defer context.AfterFunc(ctx, func() { _ = c.socket.Close() })()
 	if err := call(context.WithoutCancel(ctx)); err != nil {
 		return cmp.Or(context.Cause(ctx), err)
@@ -90,7 +90,7 @@ func (c *Conn) Close() {
 
 // Exec runs a statement with the parameters $1, $2 and so on, or several statements without any.
 func (c *Conn) Exec(ctx context.Context, statement string, args ...any) error {
-	return c.within(ctx, func(ctx context.Context) error {
+	return c.runOrClose(ctx, func(ctx context.Context) error {
 		_, err := c.session.ExecContext(ctx, statement, args...)
 		return err
 	})
@@ -98,7 +98,7 @@ func (c *Conn) Exec(ctx context.Context, statement string, args ...any) error {
 
 // Query returns all rows as text. NULL is "", and a boolean is "true" or "false".
 func (c *Conn) Query(ctx context.Context, query string, args ...any) (all [][]string, err error) {
-	err = c.within(ctx, func(ctx context.Context) error {
+	err = c.runOrClose(ctx, func(ctx context.Context) error {
 		rows, err := c.session.QueryContext(ctx, query, args...)
 		if err != nil {
 			return err
@@ -131,7 +131,7 @@ func (c *Conn) Value(ctx context.Context, query string, args ...any) (string, er
 	return rows[0][0], nil
 }
 
-// Ask is Query in a session of its own, on the maintenance database.
+// Ask runs one query on the maintenance database, in a new session.
 func Ask(ctx context.Context, dir, query string, args ...any) ([][]string, error) {
 	c, err := Connect(ctx, dir, Superuser)
 	if err != nil {

@@ -6,7 +6,7 @@ import (
 	"io"
 )
 
-// AskTLS asks the server on a new connection whether it has TLS. It closes the connection if ctx ends first.
+// AskTLS sends PostgreSQL's SSLRequest on a new connection, and reports whether the server offers TLS. It closes the connection if ctx ends first.
 func AskTLS(ctx context.Context, conn io.ReadWriteCloser) (offered bool, err error) {
 	const request, yes = "\x00\x00\x00\x08\x04\xd2\x16\x2f", 'S'
 	defer context.AfterFunc(ctx, func() { _ = conn.Close() })()
@@ -17,9 +17,9 @@ func AskTLS(ctx context.Context, conn io.ReadWriteCloser) (offered bool, err err
 	return answer[0] == yes, err
 }
 
-// Greet returns nil if the server whose socket is in dir takes a connection and answers. That needs no slot, no lock and no data.
+// Greet returns nil if the server whose socket is in dir accepts a connection and answers. That needs no free session slot, lock or data.
 func Greet(ctx context.Context, dir string) error {
-	_, socket, err := dialIn(ctx, dir)
+	_, socket, err := dialSocketIn(ctx, dir)
 	if err != nil {
 		return err
 	}

@@ -8,24 +8,24 @@ import (
 	"strconv"
 )
 
-// installations are where Debian, RHEL, SUSE and Alpine keep the programs of each major version.
-var installations = []string{"/usr/lib/postgresql/*/bin", "/usr/pgsql-*/bin", "/usr/lib/postgresql[0-9]*/bin", "/usr/libexec/postgresql[0-9]*"}
+// installDirPatterns match the directories where Debian, RHEL, SUSE and Alpine keep the programs of each major version.
+var installDirPatterns = []string{"/usr/lib/postgresql/*/bin", "/usr/pgsql-*/bin", "/usr/lib/postgresql[0-9]*/bin", "/usr/libexec/postgresql[0-9]*"}
 
 // Installed returns the directories of the installed versions, the newest first. Any psql works with an older server.
 func Installed() []string {
 	var dirs []string
-	for _, pattern := range installations {
-		found, _ := filepath.Glob(pattern) // the patterns are valid
+	for _, pattern := range installDirPatterns {
+		found, _ := filepath.Glob(pattern) // Glob fails only for an invalid pattern
 		dirs = append(dirs, found...)
 	}
 	slices.SortStableFunc(dirs, func(a, b string) int { return Major(b) - Major(a) })
 	return dirs
 }
 
-var digits = regexp.MustCompile(`[0-9]+`)
+var numberPattern = regexp.MustCompile(`[0-9]+`)
 
-// Major returns the major version in a directory's name or in a version; 0 if there is none.
+// Major extracts the major version from a directory name or a version string. It returns 0 if there is none.
 func Major(text string) int {
-	n, _ := strconv.Atoi(digits.FindString(text))
+	n, _ := strconv.Atoi(numberPattern.FindString(text))
 	return n
 }

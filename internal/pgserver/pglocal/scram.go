@@ -11,8 +11,8 @@ import (
 	"strings"
 )
 
-// Verifier returns the SCRAM verifier of a password (RFC 5802, RFC 7677), so that no statement log contains the password
-// itself. If has is a verifier of the same password, it returns has.
+// Verifier returns the SCRAM verifier of a password (RFC 5802, RFC 7677), so that no statement log contains the password itself. If has is already a
+// verifier of that password, it is returned unchanged.
 func Verifier(password []byte, has string) string {
 	b64 := base64.StdEncoding
 	rounds, salt := 4096, make([]byte, 16)
@@ -20,18 +20,18 @@ func Verifier(password []byte, has string) string {
 	if head, _, ok := strings.Cut(strings.TrimPrefix(has, "SCRAM-SHA-256$"), "$"); ok {
 		n, of, _ := strings.Cut(head, ":")
 		if r, err := strconv.Atoi(n); err == nil && r > 0 && r < 1e6 {
-			if s, err := b64.DecodeString(of); err == nil && scramWith(password, r, s) == has {
+			if s, err := b64.DecodeString(of); err == nil && scramVerifier(password, r, s) == has {
 				return has
 			}
 		}
 	}
-	return scramWith(password, rounds, salt)
+	return scramVerifier(password, rounds, salt)
 }
 
-func scramWith(password []byte, rounds int, salt []byte) string {
+func scramVerifier(password []byte, rounds int, salt []byte) string {
 	salted, err := pbkdf2.Key(sha256.New, string(password), salt, rounds, sha256.Size)
 	if err != nil {
-		panic(err) // only for lengths that are not these
+		panic(err) // pbkdf2.Key fails only for other key lengths
 	}
 	sign := func(text string) []byte {
 		h := hmac.New(sha256.New, salted)

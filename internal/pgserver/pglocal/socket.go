@@ -18,8 +18,8 @@ import (
 )
 
 const (
-	socketPrefix = ".s.PGSQL."
-	maxSocketDir = 90 // leaves room for a socket's name in the 107 bytes of its path
+	socketPrefix       = ".s.PGSQL."
+	maxSocketDirLength = 90 // leaves room for the socket's name within the 107-byte limit of a socket path
 )
 
 // ErrNotRunning says that no server listens in a socket directory.
@@ -31,7 +31,7 @@ type Socket struct{ Dir, Port string }
 // Path returns the socket's file.
 func (s Socket) Path() string { return filepath.Join(s.Dir, socketPrefix+s.Port) }
 
-// dial follows no link in the socket's place. The server could put one there, to a socket that admits the agent to another server.
+// dial connects to the socket without following a symlink. A malicious server could plant one to make the agent log in to another server.
 func (s Socket) dial(ctx context.Context) (net.Conn, error) {
 	f, err := os.OpenFile(s.Path(), unix.O_PATH|unix.O_NOFOLLOW, 0)
 	if err != nil {
@@ -52,19 +52,19 @@ func FindSocket(dir string) (Socket, error) {
 	}
 	for _, e := range entries {
 		if port, ok := strings.CutPrefix(e.Name(), socketPrefix); ok && e.Type() == fs.ModeSocket {
-			short, err := shorten(dir)
+			short, err := shortenSocketDir(dir)
 			return Socket{short, port}, err
 		}
 	}
 	return Socket{}, ErrNotRunning
 }
 
-// shorten returns dir, or a link to it if libpq could not use its name. A comma separates hosts there.
-func shorten(dir string) (string, error) {
-	if len(dir) <= maxSocketDir && !strings.Contains(dir, ",") {
+// shortenSocketDir returns dir, or a symlink to it if libpq cannot use the path: it is too long, or has a comma, which separates hosts.
+func shortenSocketDir(dir string) (string, error) {
+	if len(dir) <= maxSocketDirLength && !strings.Contains(dir, ",") {
 		return dir, nil
 	}
-	links, err := linksDir()
+	links, err := socketLinksDir()
 	if err != nil {
 		return "", fmt.Errorf("the path of PostgreSQL's socket directory %s is too long or contains a comma, and a link to it cannot be created: %w", dir, err)
 	}
@@ -74,17 +74,17 @@ func shorten(dir string) (string, error) {
 	} else if err != nil {
 		return "", err
 	}
-	others, _ := filepath.Glob(filepath.Join(links, "*")) // the pattern is valid
+	others, _ := filepath.Glob(filepath.Join(links, "*")) // Glob fails only for an invalid pattern
 	for _, other := range others {
 		if _, err := os.Stat(other); errors.Is(err, fs.ErrNotExist) {
-			_ = os.Remove(other) // a dead link does no harm
+			_ = os.Remove(other) // a dangling link is harmless
 		}
 	}
 	return link, nil
 }
 
-// linksDir returns a directory that only the agent can change.
-func linksDir() (string, error) {
+// socketLinksDir returns the directory for symlinks to socket directories. Only the agent can write to it.
+func socketLinksDir() (string, error) {
 	dir, self := "/run/isonomia-sockets", os.Geteuid()
 	if self != 0 {
 		dir = fmt.Sprintf("/tmp/isonomia-sockets-%d", self)

@@ -2,7 +2,7 @@ package language
 
 import "slices"
 
-// requestAttributes may stand in an ingress and in its paths.
+// requestAttributes lists the attributes that are allowed both in an ingress block and in its path blocks.
 var requestAttributes = []Attribute{
 	{"service", "the service that gets the requests", `"api"`, ""},
 	{"port", "the name of the service's port that gets the requests", `"admin"`, "the service's only port, or `\"http\"`"},
@@ -31,7 +31,7 @@ var requestAttributes = []Attribute{
 	{"idle_timeout", "the longest time for which a request or its response may transfer no data", `"1h"`, "1 minute for a client; 5 minutes until a response begins; no limit after that"},
 }
 
-var ingress = Block{Name: "ingress", Label: "HOST", Blocks: []string{"path", "dns"}, Attributes: slices.Concat(requestAttributes, []Attribute{
+var ingressBlock = Block{Name: "ingress", Label: "HOST", Blocks: []string{"path", "dns"}, Attributes: slices.Concat(requestAttributes, []Attribute{
 	{"hosts", "more host names of this ingress. If the block's label has no dot, the label is only a name, and this list gives all hosts", `["www.example.org"]`, ""},
 	{"nodes", "the nodes that serve this ingress", `["n1", "n2"]`, "all"},
 	{"floating_addresses", "[IP addresses that move](../guides/INGRESS.md#a-floating-address) to a node which can serve this ingress", `["192.168.1.50"]`, "none"},
@@ -48,12 +48,12 @@ var ingress = Block{Name: "ingress", Label: "HOST", Blocks: []string{"path", "dn
 	{"maintenance_allow", "the addresses of clients that can still reach the services during maintenance", `["192.0.2.7"]`, "none"},
 })}
 
-var ingressPath = Block{Name: "path", Label: "/PREFIX", Attributes: slices.Concat(requestAttributes, []Attribute{
+var ingressPathBlock = Block{Name: "path", Label: "/PREFIX", Attributes: slices.Concat(requestAttributes, []Attribute{
 	{"exact", "whether the block matches only this exact path, and no paths below it", `true`, "`false`"},
 	{"strip_prefix", "whether to remove the block's path prefix from a request before the service gets it", `true`, "`false`"},
 })}
 
-var ingressDNS = Block{Name: "dns", Attributes: []Attribute{
+var ingressDNSBlock = Block{Name: "dns", Attributes: []Attribute{
 	{"provider", "how Isonomia updates the DNS zone: `\"cloudflare\"`, `\"rfc2136\"` or `\"hook\"`", `"cloudflare"`, "must be given"},
 	{"records", "whether to keep the hosts' A and AAAA records pointing at the nodes that can serve those hosts", `false`, "`true`"},
 	{"ttl", "the TTL of the A and AAAA records, at most one hour", `"2m"`, "`\"1m\"`"},

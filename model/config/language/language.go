@@ -206,7 +206,7 @@ var Blocks = byName(
 		{"condition", "a condition that the value must meet", `var.x != "b"`, "must be given"},
 		{"error_message", "the message to show if the condition is false", `"It cannot be b."`, "must be given"},
 	}},
-	ingress, ingressPath, ingressDNS, volume, mount,
+	ingressBlock, ingressPathBlock, ingressDNSBlock, volumeBlock, mountBlock,
 	Block{Name: "locals", Any: Attribute{"NAME", "the value of `local.NAME`", `"shop-${var.stage}"`, ""}},
 	Block{Name: "node", Label: "NAME", Blocks: []string{"container"}, Attributes: []Attribute{
 		{"properties", "more attributes of the node: see [PLACEMENT.md](../models/PLACEMENT.md)", `{ zone = "a" }`, ""},

@@ -1,6 +1,6 @@
 package language
 
-var volume = Block{Name: "volume", Label: "NAME", Attributes: []Attribute{
+var volumeBlock = Block{Name: "volume", Label: "NAME", Attributes: []Attribute{
 	{"path", "the path at which the volume is mounted in the image", `"/data"`, "must be given"},
 	{"from", "the name of a service of `type = \"volume\"` that stores the data", `"uploads"`, "the data is part of the service's own state"},
 	{"subpath", "with `from`: mount only this subdirectory of the volume", `"pictures"`, "the whole volume"},
@@ -8,7 +8,7 @@ var volume = Block{Name: "volume", Label: "NAME", Attributes: []Attribute{
 	{"seed", "whether a new volume gets the files that the image has at `path`", `false`, "`true`"},
 }}
 
-var mount = Block{Name: "mount", Label: "PATH", Attributes: []Attribute{
+var mountBlock = Block{Name: "mount", Label: "PATH", Attributes: []Attribute{
 	{"source", "the file or directory of a package to mount", `"${package.python}/pip.conf"`, ""},
 	{"content", "instead of `source`: the text of a file. It may contain secrets", `"listen 80"`, ""},
 	{"mode", "with `content`: the file's permissions, as octal digits", `"0400"`, "`\"0444\"`; `\"0555\"` if the content begins with `#!`"},

@@ -1,11 +1,10 @@
 package limits
 
-// tokenMemory is the peak memory of HCL's parser for one token, in bytes, with a margin. A list of digits takes about 700.
-const tokenMemory = 1 << 10
+// parserBytesPerToken is the HCL parser's peak memory for one token, with a margin. A list of digits takes about 700 bytes per token.
+const parserBytesPerToken = 1 << 10
 
-// Memory estimates how many bytes it takes to parse a text. It cannot ask the lexer, which takes most of them.
-// Each word, sign
-// and line end counts as a token, even in a string: that may be parsed later as a value or a template.
+// Memory estimates how many bytes it takes to parse text. It cannot run the lexer, because that uses most of the memory. Each word, symbol and line
+// end counts as a token, even inside a string, which may later be parsed as a value or a template.
 func Memory(text []byte) int64 {
 	var tokens int64
 	inWord := false
@@ -16,5 +15,5 @@ func Memory(text []byte) int64 {
 		}
 		inWord = letter
 	}
-	return tokens * tokenMemory
+	return tokens * parserBytesPerToken
 }

@@ -48,7 +48,7 @@ func Tokens(text []byte) hclsyntax.Tokens {
 }
 
 func isSafe(text []byte) bool {
-	safe, too := scan(text, "", hcl.InitialPos, hclsyntax.LexConfig, inBody)
+	safe, too := safePrefixToParse(text, "", hcl.InitialPos, hclsyntax.LexConfig, inBody)
 	return too == nil && len(safe) == len(text)
 }
 
@@ -80,9 +80,9 @@ func Template(text []byte, name string, start hcl.Pos) (hclsyntax.Expression, hc
 	return parse(text, name, start, hclsyntax.LexTemplate, inBrackets, hclsyntax.ParseTemplate)
 }
 
-func parse[T any](text []byte, name string, start hcl.Pos, lex lexer, outer place,
+func parse[T any](text []byte, name string, start hcl.Pos, lex lexer, outer bracketContext,
 	parser func([]byte, string, hcl.Pos) (T, hcl.Diagnostics)) (tree T, diags hcl.Diagnostics, too *limits.Excess) {
-	safe, too := scan(text, name, start, lex, outer)
+	safe, too := safePrefixToParse(text, name, start, lex, outer)
 	if too == nil {
 		tree, diags = parser(safe, name, start)
 	}
@@ -98,7 +98,7 @@ func JSON(text []byte, name string) (*hcl.File, hcl.Diagnostics, *limits.Excess)
 	if too != nil {
 		return nil, nil, too
 	}
-	safe := text[:min(len(text), validJSON(text)+margin)]
+	safe := text[:min(len(text), validJSONPrefixLength(text)+bytesAfterSyntaxError)]
 	f, diags := hcljson.Parse(safe, name)
 	return f, withoutCut(diags, len(safe) < len(text), name), nil
 }

@@ -8,18 +8,18 @@ import (
 	"github.com/zclconf/go-cty/cty"
 )
 
-// Elements returns the keys and elements of a known list or map. A function moves the marks of all elements to its
-// result; here each element gets back only those that can spell it, or a long list would take quadratic time.
+// Elements returns the keys and elements of a known list or map. A cty function moves the marks (original number spellings) of all elements to its
+// result. Each element gets back only the marks that match its numbers, or a long list would take quadratic time.
 func Elements(v cty.Value) iter.Seq2[cty.Value, cty.Value] {
 	bare, marks := v.Unmark()
 	if len(marks) == 0 {
 		return bare.Elements()
 	}
-	spellings := map[string]cty.ValueMarks{} // by digits
+	spellings := map[string]cty.ValueMarks{} // keyed by unsignedText
 	for m := range marks {
 		text, _ := m.(as)
 		if number, err := cty.ParseNumberVal(string(text)); err == nil {
-			key := digits(number)
+			key := unsignedText(number)
 			if spellings[key] == nil {
 				spellings[key] = cty.ValueMarks{}
 			}
@@ -30,7 +30,7 @@ func Elements(v cty.Value) iter.Seq2[cty.Value, cty.Value] {
 		for key, element := range bare.Elements() {
 			own := cty.ValueMarks{}
 			for _, part := range cty.DeepValues(element) {
-				maps.Copy(own, spellings[digits(part)])
+				maps.Copy(own, spellings[unsignedText(part)])
 			}
 			if !yield(key, element.WithMarks(own)) {
 				return
@@ -39,8 +39,8 @@ func Elements(v cty.Value) iter.Seq2[cty.Value, cty.Value] {
 	}
 }
 
-// digits returns a number or a string without its sign, and "" for other values.
-func digits(v cty.Value) string {
+// unsignedText returns a number or string as text without a leading minus sign, and "" for other values.
+func unsignedText(v cty.Value) string {
 	v, _ = v.Unmark()
 	switch {
 	case v.IsNull() || !v.IsKnown():

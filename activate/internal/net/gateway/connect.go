@@ -18,14 +18,14 @@ import (
 )
 
 const (
-	connectTimeout = 2 * time.Minute // about as long as the container's kernel tries
-	confirmation   = "+\n"           // of a front
+	connectTimeout    = 2 * time.Minute // about as long as the container's kernel retransmits its SYN
+	proxyConfirmation = "+\n"           // the line that the proxy sends once an instance has accepted
 )
 
-// keepAlive stands in for the program's own probes, which end at the gateway.
-var keepAlive = net.KeepAliveConfig{Enable: true, Idle: time.Minute, Interval: 30 * time.Second, Count: 20}
+// upstreamKeepAlive replaces the program's own TCP keep-alives, which reach only the gateway.
+var upstreamKeepAlive = net.KeepAliveConfig{Enable: true, Idle: time.Minute, Interval: 30 * time.Second, Count: 20}
 
-// connect makes the connection that the container has asked for.
+// connect opens, from the machine's network, the connection that the container has asked for.
 func (g *Gateway) connect(datagrams bool, asked netip.AddrPort) (c net.Conn, err error) {
 	way, allowed := g.route(asked)
 	if !allowed || !g.mayReach(localsock.ProtocolOf(datagrams), asked, way) {
@@ -34,7 +34,7 @@ func (g *Gateway) connect(datagrams bool, asked netip.AddrPort) (c net.Conn, err
 	ctx, cancel := context.WithTimeout(g.ctx, connectTimeout)
 	defer cancel()
 	if !datagrams && asked.Addr() == state.VirtualAddress(g.Name) {
-		// A container reaches itself under all its names, also before it is healthy and while its predecessor still serves.
+		// A container always reaches itself under its service's names, even before it is healthy and while its predecessor still serves.
 		if c, err := g.Dial(ctx, false, netip.Addr{}, asked.Port()); err == nil {
 			return c, nil
 		}
@@ -43,14 +43,15 @@ func (g *Gateway) connect(datagrams bool, asked netip.AddrPort) (c net.Conn, err
 	switch {
 	case err == nil:
 	case datagrams:
-		return stamped(way).DialContext(ctx, "udp4", way.To.String())
+		return taggedDialer(way).DialContext(ctx, "udp4", way.To.String())
 	case way.Front:
-		c, err = dialFront(ctx, way, g.set.hasListened(asked))
+		c, err = dialProxy(ctx, way, g.set.hasListened(asked))
 	default:
-		c, err = stamped(way).DialContext(ctx, "tcp4", way.To.String())
-		// Network devices act on priorities. On this machine the stamp stays: a listener with a full queue filters later packets too.
-		if err == nil && !g.isMachine(way.To.Addr()) {
-			_ = control(c.(syscall.Conn), func(fd int) error {
+		c, err = taggedDialer(way).DialContext(ctx, "tcp4", way.To.String())
+		// Clear the low bits of the socket priority, which network devices act on. For a local destination the full tag stays, because a
+		// listener with a full queue also filters later packets.
+		if err == nil && !g.isMachineAddress(way.To.Addr()) {
+			_ = withFD(c.(syscall.Conn), func(fd int) error {
 				return unix.SetsockoptInt(fd, unix.SOL_SOCKET, unix.SO_PRIORITY, way.LastingPriority())
 			})
 		}
@@ -61,19 +62,19 @@ func (g *Gateway) connect(datagrams bool, asked netip.AddrPort) (c net.Conn, err
 	return c, err
 }
 
-func (g *Gateway) isMachine(address netip.Addr) bool {
+func (g *Gateway) isMachineAddress(address netip.Addr) bool {
 	if address.String() == g.Host {
 		return true
 	}
-	local, _ := localsock.IsLocal(address) // an address without a route is not local
+	local, _ := localsock.IsLocal(address) // on error local is false, which is right: an address without a route is not local
 	return local
 }
 
-// route keeps the container from the machine's loopback addresses, and from link-local ones, where clouds hand out the machine's
-// credentials: rules for forwarded packets do not see the keeper's connections. The gateway's address stands for the machine.
+// route decides where a container's connection goes, and whether it is allowed. The gateway's address means the machine. Loopback and link-local
+// addresses (cloud metadata) are blocked here, because firewall rules for forwarded packets do not see the keeper's connections.
 func (g *Gateway) route(asked netip.AddrPort) (sockhook.Way, bool) {
 	switch to := asked.Addr(); {
-	case !g.isOpen():
+	case !g.mayConnect():
 		return sockhook.Way{}, false
 	case to == routing.GatewayAddress:
 		if way, allowed := g.set.rules.Route(g.System, g.Name, asked); way.Redirected {
@@ -86,7 +87,7 @@ func (g *Gateway) route(asked netip.AddrPort) (sockhook.Way, bool) {
 	return g.set.rules.Route(g.System, g.Name, asked)
 }
 
-// machineAddress returns the node's host, or else another address of the machine that a container may reach, if it has one.
+// machineAddress returns an IPv4 address of this machine that a container may reach, preferring the node's host. It is zero if there is none.
 func machineAddress(host string) netip.Addr {
 	usable := func(a netip.Addr) bool { return a.Is4() && a.IsGlobalUnicast() && !subnet.Contains(a) }
 	if own, _ := netip.ParseAddr(host); usable(own) {
@@ -101,14 +102,14 @@ func machineAddress(host string) netip.Addr {
 	return netip.Addr{}
 }
 
-// stamped returns a dialer whose packets tell closed ports which system they come from.
-func stamped(way sockhook.Way) *net.Dialer {
-	return &net.Dialer{KeepAliveConfig: keepAlive, Control: with(latePort, option{unix.SOL_SOCKET, unix.SO_PRIORITY, way.Priority})}
+// taggedDialer returns a dialer whose socket priority identifies the container's system, so that closed ports can admit it.
+func taggedDialer(way sockhook.Way) *net.Dialer {
+	return &net.Dialer{KeepAliveConfig: upstreamKeepAlive, Control: setSocketOptions(optBindAddressNoPort, socketOption{unix.SOL_SOCKET, unix.SO_PRIORITY, way.Priority})}
 }
 
-// dialFront returns when the proxy has reached an instance.
-func dialFront(ctx context.Context, way sockhook.Way, hasListened bool) (net.Conn, error) {
-	dialer, source := stamped(way), routing.FirstSource
+// dialProxy connects through the node's proxy, and returns once the proxy confirms that an instance has accepted.
+func dialProxy(ctx context.Context, way sockhook.Way, hasListened bool) (net.Conn, error) {
+	dialer, source := taggedDialer(way), routing.FirstSource
 	if hasListened {
 		source = routing.RepeatSource
 	}
@@ -118,7 +119,7 @@ func dialFront(ctx context.Context, way sockhook.Way, hasListened bool) (net.Con
 		return nil, err
 	}
 	defer context.AfterFunc(ctx, func() { c.Close() })()
-	if _, err := io.ReadFull(c, make([]byte, len(confirmation))); err != nil {
+	if _, err := io.ReadFull(c, make([]byte, len(proxyConfirmation))); err != nil {
 		c.Close()
 		return nil, err
 	}

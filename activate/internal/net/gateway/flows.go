@@ -15,35 +15,35 @@ import (
 )
 
 const (
-	maxDatagram = 64 << 10
-	dnsPort     = 53
+	maxDatagramBytes = 64 << 10
+	dnsPort          = 53
 
-	// How long a flow may be idle.
-	flowIdle     = 2 * time.Minute
-	flowIgnored  = 30 * time.Second // it has never got a reply
-	flowAnswered = time.Second      // of DNS, without an open question: resolvers use each port once
+	// Idle timeouts of a UDP flow.
+	flowIdleTimeout        = 2 * time.Minute
+	unansweredFlowTimeout  = 30 * time.Second // for a flow that has never had a reply
+	answeredDNSFlowTimeout = time.Second      // for a DNS flow with no open query, because resolvers use each port only once
 )
 
-// buffers are taken when there is something to read.
-var buffers = sync.Pool{New: func() any { return new([maxDatagram]byte) }}
+// datagramBufferPool provides buffers only when a datagram is ready, so that idle flows hold none.
+var datagramBufferPool = sync.Pool{New: func() any { return new([maxDatagramBytes]byte) }}
 
-// flow is the datagrams between one socket of the container and one destination.
-type flow struct {
-	near, far      net.Conn
-	isDNS          bool
-	idle           *time.Timer
-	sent, received atomic.Int64
+// udpFlow relays the datagrams between one socket of the container and one destination.
+type udpFlow struct {
+	containerConn, destinationConn net.Conn
+	isDNS                          bool
+	idle                           *time.Timer
+	sent, received                 atomic.Int64
 }
 
-// receive waits for a datagram, and calls f with it.
-func receive(c net.Conn, control []byte, f func(data, control []byte, from unix.Sockaddr)) (failed error) {
+// receiveDatagram waits for a datagram, and calls f with it.
+func receiveDatagram(c net.Conn, control []byte, f func(data, control []byte, from unix.Sockaddr)) (failed error) {
 	raw, err := c.(syscall.Conn).SyscallConn()
 	if err != nil {
 		return err
 	}
 	err = raw.Read(func(fd uintptr) bool {
-		buf := buffers.Get().(*[maxDatagram]byte)
-		defer buffers.Put(buf)
+		buf := datagramBufferPool.Get().(*[maxDatagramBytes]byte)
+		defer datagramBufferPool.Put(buf)
 		n, controlBytes, _, from, err := unix.Recvmsg(int(fd), buf[:], control, 0)
 		if failed = err; err == nil {
 			f(buf[:n], control[:controlBytes], from)
@@ -53,16 +53,17 @@ func receive(c net.Conn, control []byte, f func(data, control []byte, from unix.
 	return cmp.Or(err, failed)
 }
 
-// takeDatagram passes on one of the first datagrams of a flow. Later ones arrive at the flow's own socket.
-func (g *Gateway) takeDatagram() error {
-	return receive(g.udp, make([]byte, unix.CmsgSpace(unix.SizeofSockaddrInet4)), func(data, control []byte, from unix.Sockaddr) {
+// forwardFirstDatagram forwards a datagram from the shared UDP listener, and opens its flow if needed. Later datagrams arrive at the flow's own
+// socket.
+func (g *Gateway) forwardFirstDatagram() error {
+	return receiveDatagram(g.udp, make([]byte, unix.CmsgSpace(unix.SizeofSockaddrInet4)), func(data, control []byte, from unix.Sockaddr) {
 		messages, _ := unix.ParseSocketControlMessage(control)
 		if len(messages) != 1 {
 			return
 		}
 		if to, err := unix.ParseOrigDstAddr(&messages[0]); err == nil {
-			if f := g.flowOf(ends{addrPort(from), addrPort(to)}); f != nil {
-				f.pass(f.far, &f.sent, data)
+			if f := g.getOrOpenFlow(endpoints{addrPort(from), addrPort(to)}); f != nil {
+				f.forwardDatagram(f.destinationConn, &f.sent, data)
 			}
 		}
 	})
@@ -73,12 +74,12 @@ func addrPort(a unix.Sockaddr) netip.AddrPort {
 	return netip.AddrPortFrom(netip.AddrFrom4(at.Addr), uint16(at.Port))
 }
 
-// flowOf returns nil if there can be no such flow.
-func (g *Gateway) flowOf(e ends) *flow {
+// getOrOpenFlow returns the flow between two endpoints, or nil if it cannot be opened or the limit is reached.
+func (g *Gateway) getOrOpenFlow(e endpoints) *udpFlow {
 	g.mu.Lock()
 	f := g.flows[e]
 	g.mu.Unlock()
-	if f != nil || !g.set.flows.take(g) {
+	if f != nil || !g.set.flows.tryAcquire(g) {
 		return f
 	}
 	f, err := g.openFlow(e)
@@ -88,16 +89,16 @@ func (g *Gateway) flowOf(e ends) *flow {
 	return f
 }
 
-func (g *Gateway) openFlow(e ends) (_ *flow, err error) {
-	f := &flow{isDNS: e.to.Port() == dnsPort}
-	if f.far, err = g.connect(true, e.to); err != nil {
+func (g *Gateway) openFlow(e endpoints) (_ *udpFlow, err error) {
+	f := &udpFlow{isDNS: e.to.Port() == dnsPort}
+	if f.destinationConn, err = g.connect(true, e.to); err != nil {
 		return nil, err
 	}
-	if f.near, err = g.dialOutside(g.ctx, true, e.to, e.from); err != nil {
-		return nil, errors.Join(err, f.far.Close())
+	if f.containerConn, err = g.dialFromGatewayNamespace(g.ctx, true, e.to, e.from); err != nil {
+		return nil, errors.Join(err, f.destinationConn.Close())
 	}
 	ctx, end := context.WithCancel(g.ctx)
-	f.idle = time.AfterFunc(flowIgnored, end)
+	f.idle = time.AfterFunc(unansweredFlowTimeout, end)
 	g.mu.Lock()
 	defer g.mu.Unlock()
 	g.flows[e] = f
@@ -105,33 +106,33 @@ func (g *Gateway) openFlow(e ends) (_ *flow, err error) {
 		g.mu.Lock()
 		delete(g.flows, e)
 		g.mu.Unlock()
-		f.near.Close()
-		f.far.Close()
+		f.containerConn.Close()
+		f.destinationConn.Close()
 		f.idle.Stop()
 		g.set.flows.release(g)
 	})
 	relay := func(to, from net.Conn, count *atomic.Int64) {
 		defer end()
 		for err := error(nil); err == nil; {
-			err = receive(from, nil, func(data, _ []byte, _ unix.Sockaddr) { f.pass(to, count, data) })
+			err = receiveDatagram(from, nil, func(data, _ []byte, _ unix.Sockaddr) { f.forwardDatagram(to, count, data) })
 		}
 	}
-	go relay(f.far, f.near, &f.sent)
-	go relay(f.near, f.far, &f.received)
+	go relay(f.destinationConn, f.containerConn, &f.sent)
+	go relay(f.containerConn, f.destinationConn, &f.received)
 	return f, nil
 }
 
-func (f *flow) pass(to net.Conn, count *atomic.Int64, data []byte) {
+func (f *udpFlow) forwardDatagram(to net.Conn, count *atomic.Int64, data []byte) {
 	count.Add(1)
 	switch received := f.received.Load(); {
 	case received == 0:
-		f.idle.Reset(flowIgnored)
+		f.idle.Reset(unansweredFlowTimeout)
 	case f.isDNS && received >= f.sent.Load():
-		f.idle.Reset(flowAnswered)
+		f.idle.Reset(answeredDNSFlowTimeout)
 	default:
-		f.idle.Reset(flowIdle)
+		f.idle.Reset(flowIdleTimeout)
 	}
-	if _, err := to.Write(data); err != nil { // the next flow may find another way
+	if _, err := to.Write(data); err != nil { // end this flow, because a new one may find another route
 		f.idle.Reset(0)
 	}
 }

@@ -1,4 +1,5 @@
-// Package gateway is the network of containers. Their connections end in the keeper, which makes them anew on the machine. See DESIGN.md.
+// Package gateway provides the network of containers. Their connections terminate in the keeper (process supervisor), which opens matching
+// connections from the machine. See DESIGN.md.
 package gateway
 
 import (
@@ -23,71 +24,71 @@ import (
 )
 
 const (
-	// lastWords is how long a gateway outlives its container, whose last connection or datagram may still be queued.
-	lastWords  = 2 * time.Second
-	errorPause = 10 * time.Millisecond
+	// lingerAfterExit is how long a gateway outlives its container, whose last connection or datagram may still be queued.
+	lingerAfterExit = 2 * time.Second
+	errorPause      = 10 * time.Millisecond
 )
 
-// Owner describes a container.
+// Owner describes the container that a gateway serves.
 type Owner struct {
-	Start    string `json:"start"`    // the keeper's id
-	Instance string `json:"instance"` // key
+	Start    string `json:"start"`    // the keeper's id for this run of the container
+	Instance string `json:"instance"` // the instance's key
 	System   string `json:"system"`
 	Name     string `json:"name"` // the full name of its service
-	Host     string `json:"host"` // of its node
-	// HostGateway says that it declares an extra host with the address state.HostGateway.
+	Host     string `json:"host"` // the host address of its node
+	// HostGateway means that the container declares an extra host with the address state.HostGateway.
 	HostGateway bool `json:"-"`
 }
 
-// Gateway connects one container.
+// Gateway provides the network connectivity of one container.
 type Gateway struct {
 	Owner
 	set *Set
 	ctx context.Context
 	end context.CancelFunc
 
-	inner, outer *os.File // network namespaces
-	steering     *os.File // the BPF link that leads all ports to tcp and udp
+	inner, outer *os.File // the network namespaces of the container and of the gateway
+	steering     *os.File // the BPF link that steers traffic for all ports to the listeners tcp and udp
 	tcp          *net.TCPListener
 	udp          *net.UDPConn
-	raw          *net.IPConn // sees and repeats SYNs
-	icmp         *net.IPConn // gets echo requests, and sends their replies
+	raw          *net.IPConn // captures the container's SYNs, and re-injects them
+	icmp         *net.IPConn // receives ping requests, and sends their replies
 
-	mu      sync.Mutex // guards what follows
-	pending map[ends]*attempt
-	flows   map[ends]*flow
-	pings   map[pingKey]*ping
+	mu      sync.Mutex // guards the fields below
+	pending map[endpoints]*pendingConn
+	flows   map[endpoints]*udpFlow
+	pings   map[pingKey]*pingSession
 
-	reported      map[string]bool // the refused ports that its log has named
+	reported      map[string]bool // the refused ports that have already been logged
 	reportedSince time.Time
 
-	neighbours int                         // guarded by the mu of set
-	ownerRuns  atomic.Pointer[func() bool] // nil without neighbours
+	neighbours int                         // guarded by set.mu
+	ownerRuns  atomic.Pointer[func() bool] // nil unless other programs share the container's network
 }
 
-// ends identify a connection or a flow.
-type ends struct{ from, to netip.AddrPort }
+// endpoints identifies a TCP connection or UDP flow.
+type endpoints struct{ from, to netip.AddrPort }
 
-func (g *Gateway) build(container *os.File) (err error) {
-	if g.inner, err = duplicate(int(container.Fd())); err != nil {
+func (g *Gateway) setUpNetwork(container *os.File) (err error) {
+	if g.inner, err = dupFile(int(container.Fd())); err != nil {
 		return err
 	}
 	if g.outer, err = newNamespace(); err != nil {
 		return err
 	}
-	if err := wire(g.inner, g.outer); err != nil {
+	if err := connectNamespaces(g.inner, g.outer); err != nil {
 		return err
 	}
-	if err := within(g.outer, g.listen); err != nil {
+	if err := inNamespace(g.outer, g.listen); err != nil {
 		return err
 	}
-	if err := g.steer(); err != nil {
+	if err := g.attachSocketLookup(); err != nil {
 		return fmt.Errorf("attach the BPF program for socket lookup: %w", err)
 	}
 	return nil
 }
 
-func duplicate(fd int) (*os.File, error) {
+func dupFile(fd int) (*os.File, error) {
 	fd, err := unix.FcntlInt(uintptr(fd), unix.F_DUPFD_CLOEXEC, 0)
 	if err != nil {
 		return nil, err
@@ -96,7 +97,7 @@ func duplicate(fd int) (*os.File, error) {
 }
 
 func (g *Gateway) listen() error {
-	how := net.ListenConfig{Control: with(transparent, option{unix.SOL_SOCKET, unix.SO_MARK, sockhook.ExemptMark}, option{unix.IPPROTO_IP, unix.IP_RECVORIGDSTADDR, 1})}
+	how := net.ListenConfig{Control: setSocketOptions(optTransparent, socketOption{unix.SOL_SOCKET, unix.SO_MARK, sockhook.ExemptMark}, socketOption{unix.IPPROTO_IP, unix.IP_RECVORIGDSTADDR, 1})}
 	how.SetMultipathTCP(false)
 	tcp, err := how.Listen(g.ctx, "tcp4", "127.0.0.1:0")
 	if err != nil {
@@ -108,20 +109,20 @@ func (g *Gateway) listen() error {
 		return err
 	}
 	g.udp = udp.(*net.UDPConn)
-	how.Control = with(option{unix.SOL_SOCKET, unix.SO_MARK, sockhook.ExemptMark}, option{unix.IPPROTO_IP, unix.IP_HDRINCL, 1})
+	how.Control = setSocketOptions(socketOption{unix.SOL_SOCKET, unix.SO_MARK, sockhook.ExemptMark}, socketOption{unix.IPPROTO_IP, unix.IP_HDRINCL, 1})
 	raw, err := how.ListenPacket(g.ctx, fmt.Sprint("ip4:", unix.IPPROTO_TCP), "0.0.0.0")
 	if err != nil {
 		return err
 	}
 	g.raw = raw.(*net.IPConn)
-	for _, c := range []syscall.Conn{g.raw, g.udp} { // for bursts
-		_ = control(c, func(fd int) error { return unix.SetsockoptInt(fd, unix.SOL_SOCKET, unix.SO_RCVBUFFORCE, 1<<20) })
+	for _, c := range []syscall.Conn{g.raw, g.udp} { // enlarge the receive buffers, for bursts
+		_ = withFD(c, func(fd int) error { return unix.SetsockoptInt(fd, unix.SOL_SOCKET, unix.SO_RCVBUFFORCE, 1<<20) })
 	}
-	return cmp.Or(filterSYNs(g.tcp, 0, dropPacket, keepPacket), filterSYNs(g.raw, ipHeader, keepPacket, dropPacket))
+	return cmp.Or(filterSYNs(g.tcp, 0, dropPacket, keepPacket), filterSYNs(g.raw, ipHeaderBytes, keepPacket, dropPacket))
 }
 
-// steer has the listeners get what is sent to any address and port.
-func (g *Gateway) steer() error {
+// attachSocketLookup attaches a BPF program that delivers packets for any address and port to the gateway's listeners.
+func (g *Gateway) attachSocketLookup() error {
 	const ctxProtocol, skPass = 12, 1
 	sockets, err := ebpf.NewMap(&ebpf.MapSpec{Name: "isonomia_gate", Type: ebpf.SockMap, KeySize: 4, ValueSize: 8, MaxEntries: unix.IPPROTO_UDP + 1})
 	if err != nil {
@@ -129,7 +130,7 @@ func (g *Gateway) steer() error {
 	}
 	defer sockets.Close()
 	for protocol, c := range map[uint32]syscall.Conn{unix.IPPROTO_TCP: g.tcp, unix.IPPROTO_UDP: g.udp} {
-		if err := control(c, func(fd int) error { return sockets.Put(protocol, uint64(fd)) }); err != nil {
+		if err := withFD(c, func(fd int) error { return sockets.Put(protocol, uint64(fd)) }); err != nil {
 			return err
 		}
 	}
@@ -150,12 +151,12 @@ func (g *Gateway) steer() error {
 		return err
 	}
 	defer attached.Close()
-	g.steering, err = duplicate(attached.FD())
+	g.steering, err = dupFile(attached.FD())
 	return err
 }
 
-// repeat calls step until the gateway is closed.
-func (g *Gateway) repeat(step func() error) {
+// loopUntilClosed calls step repeatedly until the gateway is closed, and pauses briefly after an error.
+func (g *Gateway) loopUntilClosed(step func() error) {
 	for g.ctx.Err() == nil {
 		if step() != nil {
 			time.Sleep(errorPause)
@@ -163,7 +164,7 @@ func (g *Gateway) repeat(step func() error) {
 	}
 }
 
-// close leaves open connections to end by themselves. The namespaces go with the last of them.
+// close stops the gateway, but lets open connections end by themselves. The namespaces disappear with the last connection.
 func (g *Gateway) close() {
 	g.end()
 	g.steering.Close()
@@ -180,18 +181,19 @@ func (g *Gateway) close() {
 
 // Inside calls f in the container's network namespace.
 func (g *Gateway) Inside(f func()) {
-	_ = within(g.inner, func() error { f(); return nil }) // a container that has ended has no sockets
+	_ = inNamespace(g.inner, func() error { f(); return nil }) // an error means that the container has ended, and then it has no sockets
 }
 
-// Dial connects to a port of the container. That sees the client's address, or the gateway's if it could not answer there.
+// Dial connects to a port of the container. The container sees client as the source address, or the gateway's address if it could not reply to
+// client.
 func (g *Gateway) Dial(ctx context.Context, datagrams bool, client netip.Addr, port uint16) (net.Conn, error) {
 	if client = client.Unmap(); !client.Is4() || !client.IsGlobalUnicast() || subnet.Contains(client) {
 		client = routing.GatewayAddress
 	}
-	return g.dialOutside(ctx, datagrams, netip.AddrPortFrom(client, 0), netip.AddrPortFrom(routing.ContainerAddress, port))
+	return g.dialFromGatewayNamespace(ctx, datagrams, netip.AddrPortFrom(client, 0), netip.AddrPortFrom(routing.ContainerAddress, port))
 }
 
-// Join relays between two TCP connections in the background, also through an upgrade of the keeper.
+// Join relays between two TCP connections in the background. The relay survives an in-place upgrade of the keeper.
 func (g *Gateway) Join(ctx context.Context, a, b net.Conn, done func()) {
 	g.set.pool.Join(ctx, a.(*net.TCPConn), b.(*net.TCPConn), done)
 }

@@ -93,7 +93,7 @@ func TestDatagramsAreAnswered(t *testing.T) {
 	defer server.Close()
 	c, err := dialFrom(t, open(t), server.LocalAddr())
 	check(t, errors.Join(err, server.SetDeadline(time.Now().Add(time.Minute))))
-	buf := make([]byte, maxDatagram)
+	buf := make([]byte, maxDatagramBytes)
 	for _, size := range []int{9000, 1, 9000} {
 		_, err := c.Write(buf[:size])
 		check(t, err)
@@ -110,7 +110,7 @@ func TestContainerSeesItsClient(t *testing.T) {
 	t.Parallel()
 	g := open(t)
 	var l net.Listener
-	check(t, within(g.inner, func() (err error) { l, err = net.Listen("tcp4", ":80"); return err }))
+	check(t, inNamespace(g.inner, func() (err error) { l, err = net.Listen("tcp4", ":80"); return err }))
 	defer l.Close()
 	gateway := routing.GatewayAddress.String()
 	for client, want := range map[string]string{"192.0.2.7": "192.0.2.7", "127.0.0.1": gateway, "2001:db8::1": gateway} {
@@ -151,10 +151,10 @@ func TestNoRouteLeadsToLinkLocalAddresses(t *testing.T) {
 func FuzzRefusal(f *testing.F) {
 	f.Add([]byte("E123456789abcdefghijklmnopqrstuvwxyzABCDEFG"))
 	f.Fuzz(func(t *testing.T, packet []byte) {
-		if syn := segment(packet); syn.valid() {
-			r := syn.refusal()
-			if r.seal(); r.ends() != (ends{syn.ends().to, syn.ends().from}) {
-				t.Errorf("%v answers %v", r.ends(), syn.ends())
+		if syn := tcpPacket(packet); syn.valid() {
+			r := syn.resetReply()
+			if r.setChecksum(); r.endpoints() != (endpoints{syn.endpoints().to, syn.endpoints().from}) {
+				t.Errorf("%v answers %v", r.endpoints(), syn.endpoints())
 			}
 		}
 	})

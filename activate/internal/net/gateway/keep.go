@@ -11,7 +11,8 @@ import (
 	"github.com/isonomia-mesh/isonomia/internal/net/splice"
 )
 
-// Kept is what the keeper's next program needs to take a Set over. Flows begin anew, and containers repeat unanswered SYNs.
+// Kept is the state of a Set that is handed to the keeper's new binary in an in-place upgrade. UDP flows restart, and containers retransmit their
+// unanswered SYNs.
 type Kept struct {
 	Gateways []keptGateway        `json:"gateways,omitempty"`
 	Pairs    [][2]splice.KeptSide `json:"pairs,omitempty"`
@@ -22,7 +23,7 @@ type keptGateway struct {
 	Files map[string]int `json:"files"`
 }
 
-// Descriptors returns all descriptors in k; 0 stands for none.
+// Descriptors returns all file descriptors in k. A 0 in the result means "no descriptor".
 func (k Kept) Descriptors() (all []int) {
 	for _, g := range k.Gateways {
 		for _, fd := range g.Files {
@@ -37,7 +38,7 @@ func (k Kept) Descriptors() (all []int) {
 	return all
 }
 
-// Freeze pauses all TCP until thaw is called. busy says why an exec would now lose a connection.
+// Freeze pauses all TCP relaying until thaw is called. A non-empty busy says why an exec would lose a connection right now.
 func (s *Set) Freeze() (busy string, thaw func()) {
 	s.arriving.Lock()
 	if s.handshakes.Load() > 0 {
@@ -47,7 +48,7 @@ func (s *Set) Freeze() (busy string, thaw func()) {
 	return "", func() { resume(); s.arriving.Unlock() }
 }
 
-// Keep describes a frozen Set. inherit duplicates a descriptor so that it survives an exec.
+// Keep describes a frozen Set, for Adopt. inherit duplicates a descriptor so that it survives an exec.
 func (s *Set) Keep(inherit func(fd int) (int, error)) (k Kept, err error) {
 	k.Pairs, err = s.pool.Keep(inherit)
 	s.mu.Lock()
@@ -55,14 +56,15 @@ func (s *Set) Keep(inherit func(fd int) (int, error)) (k Kept, err error) {
 	for _, g := range s.byStart {
 		files := map[string]int{}
 		for name, c := range map[string]syscall.Conn{"inner": g.inner, "outer": g.outer, "steering": g.steering, "tcp": g.tcp, "udp": g.udp, "raw": g.raw} {
-			err = cmp.Or(err, control(c, func(fd int) (err error) { files[name], err = inherit(fd); return err }))
+			err = cmp.Or(err, withFD(c, func(fd int) (err error) { files[name], err = inherit(fd); return err }))
 		}
 		k.Gateways = append(k.Gateways, keptGateway{g.Owner, files})
 	}
 	return k, err
 }
 
-// Adopt takes over what Keep described. hostGateway has Owner.HostGateway for each start, also for those of earlier releases.
+// Adopt restores the gateways that Keep described before the exec. hostGateway supplies Owner.HostGateway by start id, because earlier releases did
+// not save it.
 func (s *Set) Adopt(k Kept, hostGateway map[string]bool) (failed error) {
 	for _, pair := range k.Pairs {
 		failed = cmp.Or(failed, s.pool.Adopt(context.Background(), pair))

@@ -19,51 +19,51 @@ import (
 )
 
 const (
-	ownNamespace = "/proc/thread-self/ns/net"
-	device       = "eth0"
-	// gatewayIndex differs from that of the container's device. Otherwise the kernel may take a second to notice the carrier.
-	gatewayIndex = 100
-	subnetBits   = 30
-	// congestionControl is the cheapest, and in every kernel. The machine's may be BBR, whose pacing is wasted on a veth pair.
+	threadNamespacePath = "/proc/thread-self/ns/net"
+	containerInterface  = "eth0"
+	// gatewayInterfaceIndex must differ from the index of the container's interface, or the kernel may take a second to notice the carrier.
+	gatewayInterfaceIndex = 100
+	subnetBits            = 30
+	// Reno is the cheapest TCP congestion control, and is in every kernel. The machine's default may be BBR, whose pacing is wasted on a veth pair.
 	congestionControl = "reno"
 )
 
 var subnet = netip.PrefixFrom(routing.GatewayAddress, subnetBits)
 
-// within calls f on a thread that is in a network namespace. Sockets that f opens stay there.
-func within(ns *os.File, f func() error) error {
+// inNamespace calls f on a thread that has entered the network namespace ns. Sockets that f opens stay in that namespace.
+func inNamespace(ns *os.File, f func() error) error {
 	runtime.LockOSThread()
 	defer runtime.UnlockOSThread()
-	if unix.Gettid() == unix.Getpid() { // /proc/net shows this thread's namespace to all
-		return ownthread.Run(func() error { return within(ns, f) })
+	if unix.Gettid() == unix.Getpid() { // avoid the main thread, whose namespace /proc/net shows to all threads
+		return ownthread.Run(func() error { return inNamespace(ns, f) })
 	}
-	home, err := unix.Open(ownNamespace, unix.O_RDONLY|unix.O_CLOEXEC, 0)
+	home, err := unix.Open(threadNamespacePath, unix.O_RDONLY|unix.O_CLOEXEC, 0)
 	if err != nil {
 		return err
 	}
 	defer unix.Close(home)
-	if err := control(ns, func(fd int) error { return unix.Setns(fd, unix.CLONE_NEWNET) }); err != nil {
+	if err := withFD(ns, func(fd int) error { return unix.Setns(fd, unix.CLONE_NEWNET) }); err != nil {
 		return fmt.Errorf("enter the container's network: %w", err)
 	}
 	err = f()
 	if stuck := unix.Setns(home, unix.CLONE_NEWNET); stuck != nil {
-		runtime.LockOSThread() // no other goroutine gets this thread
+		runtime.LockOSThread() // a second lock, so that no other goroutine gets this thread
 		return stuck
 	}
 	return err
 }
 
-// InProcess calls f in the network namespace of a process.
+// InProcess calls f in the network namespace of the process pid.
 func InProcess(pid int, f func() error) error {
 	ns, err := os.Open(fmt.Sprintf("/proc/%d/ns/net", pid))
 	if err != nil {
 		return err
 	}
 	defer ns.Close()
-	return within(ns, f)
+	return inNamespace(ns, f)
 }
 
-func control(c syscall.Conn, f func(fd int) error) (failed error) {
+func withFD(c syscall.Conn, f func(fd int) error) (failed error) {
 	raw, err := c.SyscallConn()
 	if err == nil {
 		err = raw.Control(func(fd uintptr) { failed = f(int(fd)) })
@@ -74,37 +74,38 @@ func control(c syscall.Conn, f func(fd int) error) (failed error) {
 func newNamespace() (ns *os.File, err error) {
 	err = ownthread.Run(func() (err error) {
 		if err = unix.Unshare(unix.CLONE_NEWNET); err == nil {
-			ns, err = os.Open(ownNamespace)
+			ns, err = os.Open(threadNamespacePath)
 		}
 		return err
 	})
 	return ns, err
 }
 
-// wire joins the namespaces by a veth pair. In the outer one, all addresses but the container's are local.
-func wire(inner, outer *os.File) error {
+// connectNamespaces joins the container's (inner) and the gateway's (outer) namespace by a veth pair. In the outer one, every address except the
+// container's is local.
+func connectNamespaces(inner, outer *os.File) error {
 	const loopbackIndex = 1
 	everywhere := &net.IPNet{IP: net.IPv4zero, Mask: net.CIDRMask(0, 32)}
-	err := within(outer, func() error {
+	err := inNamespace(outer, func() error {
 		pair := netlink.NewVeth(netlink.NewLinkAttrs())
-		pair.Name, pair.Index, pair.PeerName, pair.PeerNamespace = "container", gatewayIndex, device, netlink.NsFd(inner.Fd())
+		pair.Name, pair.Index, pair.PeerName, pair.PeerNamespace = "container", gatewayInterfaceIndex, containerInterface, netlink.NsFd(inner.Fd())
 		if err := netlink.LinkAdd(pair); err != nil {
 			return fmt.Errorf("create a veth pair: %w", err)
 		}
-		_ = os.WriteFile("/proc/sys/net/ipv4/icmp_echo_ignore_all", []byte("1"), 0) // it would answer for hosts that are down
+		_ = os.WriteFile("/proc/sys/net/ipv4/icmp_echo_ignore_all", []byte("1"), 0) // otherwise the kernel would answer pings for hosts that are down
 		_ = os.WriteFile("/proc/sys/net/ipv4/tcp_congestion_control", []byte(congestionControl), 0)
-		return configure(pair.Name, routing.GatewayAddress, netlink.Route{Dst: everywhere, Type: unix.RTN_LOCAL, Scope: netlink.SCOPE_HOST, LinkIndex: loopbackIndex})
+		return configureInterface(pair.Name, routing.GatewayAddress, netlink.Route{Dst: everywhere, Type: unix.RTN_LOCAL, Scope: netlink.SCOPE_HOST, LinkIndex: loopbackIndex})
 	})
 	if err != nil {
 		return err
 	}
-	return within(inner, func() error {
-		return configure(device, routing.ContainerAddress, netlink.Route{Dst: everywhere, Gw: routing.GatewayAddress.AsSlice(), Congctl: congestionControl})
+	return inNamespace(inner, func() error {
+		return configureInterface(containerInterface, routing.ContainerAddress, netlink.Route{Dst: everywhere, Gw: routing.GatewayAddress.AsSlice(), Congctl: congestionControl})
 	})
 }
 
-func configure(name string, address netip.Addr, route netlink.Route) error {
-	_ = os.WriteFile("/proc/sys/net/ipv6/conf/"+name+"/disable_ipv6", []byte("1"), 0) // missing without IPv6
+func configureInterface(name string, address netip.Addr, route netlink.Route) error {
+	_ = os.WriteFile("/proc/sys/net/ipv6/conf/"+name+"/disable_ipv6", []byte("1"), 0) // the file is missing if the kernel has no IPv6
 	link, err := netlink.LinkByName(name)
 	if err != nil {
 		return err
@@ -114,16 +115,16 @@ func configure(name string, address netip.Addr, route netlink.Route) error {
 		netlink.LinkSetUp(link), netlink.RouteAdd(&route))
 }
 
-// option is a socket's option and its value.
-type option struct{ level, name, value int }
+// socketOption is an argument triple for setsockopt(2).
+type socketOption struct{ level, name, value int }
 
 var (
-	transparent = option{unix.IPPROTO_IP, unix.IP_TRANSPARENT, 1} // it may have any address
-	latePort    = option{unix.IPPROTO_IP, unix.IP_BIND_ADDRESS_NO_PORT, 1}
+	optTransparent       = socketOption{unix.IPPROTO_IP, unix.IP_TRANSPARENT, 1} // lets the socket bind any IP address
+	optBindAddressNoPort = socketOption{unix.IPPROTO_IP, unix.IP_BIND_ADDRESS_NO_PORT, 1}
 )
 
-// with returns a Control function that sets options.
-func with(options ...option) func(_, _ string, c syscall.RawConn) error {
+// setSocketOptions returns a Control function for net.Dialer or net.ListenConfig that sets the given options.
+func setSocketOptions(options ...socketOption) func(_, _ string, c syscall.RawConn) error {
 	return func(_, _ string, c syscall.RawConn) (failed error) {
 		err := c.Control(func(fd uintptr) {
 			for _, o := range options {
@@ -134,13 +135,13 @@ func with(options ...option) func(_, _ string, c syscall.RawConn) error {
 	}
 }
 
-// dialOutside connects from the outer namespace, and from any address. It occupies no thread while it waits.
-func (g *Gateway) dialOutside(ctx context.Context, datagrams bool, from, to netip.AddrPort) (net.Conn, error) {
+// dialFromGatewayNamespace connects from the gateway's namespace, with any source address. It occupies no thread while it waits.
+func (g *Gateway) dialFromGatewayNamespace(ctx context.Context, datagrams bool, from, to netip.AddrPort) (net.Conn, error) {
 	kind, fd := unix.SOCK_STREAM, 0
 	if datagrams {
 		kind = unix.SOCK_DGRAM
 	}
-	err := within(g.outer, func() (err error) {
+	err := inNamespace(g.outer, func() (err error) {
 		fd, err = unix.Socket(unix.AF_INET, kind|unix.SOCK_NONBLOCK|unix.SOCK_CLOEXEC, 0)
 		return err
 	})
@@ -149,17 +150,17 @@ func (g *Gateway) dialOutside(ctx context.Context, datagrams bool, from, to neti
 	}
 	socket := os.NewFile(uintptr(fd), "gateway")
 	defer socket.Close()
-	raw, _ := socket.SyscallConn() // it is open
-	options := []option{transparent, latePort}
+	raw, _ := socket.SyscallConn() // cannot fail: the socket is open
+	options := []socketOption{optTransparent, optBindAddressNoPort}
 	if from.Port() != 0 {
-		options = append(options, option{unix.SOL_SOCKET, unix.SO_REUSEADDR, 1})
+		options = append(options, socketOption{unix.SOL_SOCKET, unix.SO_REUSEADDR, 1})
 	}
-	if err := cmp.Or(with(options...)("", "", raw), unix.Bind(fd, sockaddr(from))); err != nil {
+	if err := cmp.Or(setSocketOptions(options...)("", "", raw), unix.Bind(fd, sockaddr(from))); err != nil {
 		return nil, err
 	}
 	defer context.AfterFunc(ctx, func() { socket.Close() })()
 	var failed error
-	err = raw.Write(func(uintptr) bool { // a second connect tells how the first has ended
+	err = raw.Write(func(uintptr) bool { // a second connect call returns the result of the first
 		if failed = unix.Connect(fd, sockaddr(to)); errors.Is(failed, unix.EINPROGRESS) {
 			failed = unix.Connect(fd, sockaddr(to))
 		}

@@ -19,29 +19,29 @@ import (
 )
 
 const (
-	// maxPings is low because the kernel shows each ICMP packet of the machine to all raw sockets.
-	maxPings = 1024
-	pingIdle = 10 * time.Second
+	// maxPings is low because the kernel copies each ICMP packet of the machine to all raw sockets.
+	maxPings        = 1024
+	pingIdleTimeout = 10 * time.Second
 )
 
-// ping is the echo requests from one identifier of the container to one real address.
-type ping struct {
-	far  net.Conn // a raw socket of the machine
-	id   uint16   // the identifier there
+// pingSession relays the echo requests with one ICMP identifier from the container to one real address.
+type pingSession struct {
+	far  net.Conn // a raw socket in the machine's network
+	id   uint16   // the ICMP identifier that is used on that socket
 	idle *time.Timer
 }
 
-// pingKey identifies a ping as the container sees it.
+// pingKey identifies a pingSession by the address and ICMP identifier that the container uses.
 type pingKey struct {
 	to netip.Addr
 	id uint16
 }
 
-// listenForPings opens the socket that gets the container's echo requests, and sends the replies. The socket holds no state, so
-// the keeper's next program opens another, also for the containers of an earlier release.
+// listenForPings opens the socket that receives the container's echo requests and sends the replies. The socket is stateless, so an upgraded keeper
+// simply opens a new one, even for containers started by an earlier release.
 func (g *Gateway) listenForPings() error {
-	how := net.ListenConfig{Control: with(transparent, option{unix.SOL_SOCKET, unix.SO_MARK, sockhook.ExemptMark})}
-	return within(g.outer, func() error {
+	how := net.ListenConfig{Control: setSocketOptions(optTransparent, socketOption{unix.SOL_SOCKET, unix.SO_MARK, sockhook.ExemptMark})}
+	return inNamespace(g.outer, func() error {
 		c, err := how.ListenPacket(g.ctx, icmpNetwork, "0.0.0.0")
 		if err != nil {
 			return fmt.Errorf("open a socket for ICMP: %w", err)
@@ -52,45 +52,45 @@ func (g *Gateway) listenForPings() error {
 	})
 }
 
-// takePing handles one ICMP packet of the container.
-func (g *Gateway) takePing() error {
-	return receive(g.icmp, nil, func(packet, _ []byte, _ unix.Sockaddr) {
+// handleNextPing waits for one ICMP packet from the container, and answers or relays it.
+func (g *Gateway) handleNextPing() error {
+	return receiveDatagram(g.icmp, nil, func(packet, _ []byte, _ unix.Sockaddr) {
 		request, ok := parseEcho(packet, echoRequest)
 		if !ok {
 			return
 		}
-		// The rules are asked for each request, so that a ping which runs for long follows their changes.
+		// Check the rules for each request, so that a long-running ping follows their changes.
 		switch way, allowed := g.route(netip.AddrPortFrom(request.to, 0)); {
-		case g.serviceRuns(request.to):
-			g.answerPing(request.to, request.with(echoReply, request.id()))
+		case g.isRunningService(request.to):
+			g.answerPing(request.to, request.rewrite(echoReply, request.id()))
 		case allowed && !way.Redirected:
 			g.relayPing(request, way.To.Addr())
 		}
 	})
 }
 
-// serviceRuns reports whether an address is that of a running service which the container may reach.
-func (g *Gateway) serviceRuns(address netip.Addr) bool {
+// isRunningService reports whether address belongs to a running service that the container may reach.
+func (g *Gateway) isRunningService(address netip.Addr) bool {
 	p := g.set.rules.Presence(g.System, g.Name, address)
 	g.set.mu.Lock()
 	defer g.set.mu.Unlock()
 	return len(p.Nodes) > 0 || slices.ContainsFunc(p.Containers, func(key string) bool { return g.set.byInstance[key] != nil })
 }
 
-// answerPing sends an ICMP message to the container, from the address that it has pinged.
+// answerPing sends an ICMP message to the container, with the pinged address as its source.
 func (g *Gateway) answerPing(from netip.Addr, message []byte) {
 	source := unix.PktInfo4(&unix.Inet4Pktinfo{Spec_dst: from.As4()})
-	_, _, _ = g.icmp.WriteMsgIP(message, source, &net.IPAddr{IP: routing.ContainerAddress.AsSlice()}) // the container sees a lost packet
+	_, _, _ = g.icmp.WriteMsgIP(message, source, &net.IPAddr{IP: routing.ContainerAddress.AsSlice()}) // on error, the container sees a lost packet
 }
 
-// relayPing sends a request to a real address. It drops the request if the container has too many pings.
-func (g *Gateway) relayPing(request echo, to netip.Addr) {
+// relayPing forwards an echo request to a real address. It drops the request if the container has too many ping sessions.
+func (g *Gateway) relayPing(request echoPacket, to netip.Addr) {
 	key := pingKey{request.to, request.id()}
 	g.mu.Lock()
 	p := g.pings[key]
 	g.mu.Unlock()
 	if p == nil {
-		if !g.set.pings.take(g) {
+		if !g.set.pings.tryAcquire(g) {
 			return
 		}
 		var err error
@@ -99,19 +99,19 @@ func (g *Gateway) relayPing(request echo, to netip.Addr) {
 			return
 		}
 	}
-	p.idle.Reset(pingIdle)
+	p.idle.Reset(pingIdleTimeout)
 	_ = p.far.SetWriteDeadline(time.Now().Add(errorPause)) // a full socket must not delay the pings to other addresses
-	_, _ = p.far.Write(request.with(echoRequest, p.id))    // the container sees a lost packet
+	_, _ = p.far.Write(request.rewrite(echoRequest, p.id)) // on error, the container sees a lost packet
 }
 
-func (g *Gateway) openPing(key pingKey, to netip.Addr) (*ping, error) {
+func (g *Gateway) openPing(key pingKey, to netip.Addr) (*pingSession, error) {
 	far, err := g.set.dialICMP(g.ctx, to)
 	if err != nil {
 		return nil, err
 	}
-	p := &ping{far: far, id: g.set.takePingID()}
+	p := &pingSession{far: far, id: g.set.allocatePingID()}
 	ctx, end := context.WithCancel(g.ctx)
-	p.idle = time.AfterFunc(pingIdle, end)
+	p.idle = time.AfterFunc(pingIdleTimeout, end)
 	g.mu.Lock()
 	defer g.mu.Unlock()
 	g.pings[key] = p
@@ -128,11 +128,11 @@ func (g *Gateway) openPing(key pingKey, to netip.Addr) (*ping, error) {
 		end()
 	}
 	go func() {
-		defer end() // an ICMP error ends the ping too, and the next request begins another
+		defer end() // an ICMP error also ends the session; the next request opens a new one
 		for err := error(nil); err == nil; {
-			err = receive(far, nil, func(packet, _ []byte, _ unix.Sockaddr) {
+			err = receiveDatagram(far, nil, func(packet, _ []byte, _ unix.Sockaddr) {
 				if reply, ok := parseEcho(packet, echoReply); ok && reply.id() == p.id {
-					g.answerPing(key.to, reply.with(echoReply, key.id))
+					g.answerPing(key.to, reply.rewrite(echoReply, key.id))
 				}
 			})
 		}
@@ -140,17 +140,17 @@ func (g *Gateway) openPing(key pingKey, to netip.Addr) (*ping, error) {
 	return p, nil
 }
 
-// dialICMP opens a raw socket. A socket for pings would need the keeper's group in the machine's ping_group_range.
+// dialICMP opens a raw ICMP socket. An unprivileged ping socket would need the keeper's group in the machine's ping_group_range.
 func dialICMP(ctx context.Context, to netip.Addr) (net.Conn, error) {
 	return new(net.Dialer).DialContext(ctx, icmpNetwork, to.String())
 }
 
-// takePingID returns an identifier that no other ping has, so that no container gets the replies for another.
-func (s *Set) takePingID() uint16 {
+// allocatePingID returns an ICMP identifier that no other ping session uses, so that no container gets another's replies.
+func (s *Set) allocatePingID() uint16 {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	id := uint16(rand.N(math.MaxUint16))
-	for s.pingIDs[id] { // there are far fewer pings than identifiers
+	for s.pingIDs[id] { // terminates, because there are far fewer sessions than identifiers
 		id++
 	}
 	s.pingIDs[id] = true
@@ -163,52 +163,52 @@ func (s *Set) releasePingID(id uint16) {
 	delete(s.pingIDs, id)
 }
 
-// keepOnlyReplies has the kernel drop what is no echo reply with the given identifier.
+// keepOnlyReplies attaches a socket filter that drops everything except echo replies with the given identifier.
 func keepOnlyReplies(c syscall.Conn, id uint16) error {
 	return attachFilter(c, []unix.SockFilter{
-		{Code: unix.BPF_LDX | unix.BPF_B | unix.BPF_MSH}, // the length of the IP header
+		{Code: unix.BPF_LDX | unix.BPF_B | unix.BPF_MSH}, // loads the length of the IP header
 		{Code: unix.BPF_LD | unix.BPF_B | unix.BPF_IND},
 		{Code: unix.BPF_JMP | unix.BPF_JEQ, K: echoReply, Jf: 3},
-		{Code: unix.BPF_LD | unix.BPF_H | unix.BPF_IND, K: echoID},
+		{Code: unix.BPF_LD | unix.BPF_H | unix.BPF_IND, K: echoIDOffset},
 		{Code: unix.BPF_JMP | unix.BPF_JEQ, K: uint32(id), Jf: 1},
 		{Code: unix.BPF_RET, K: keepPacket},
 		{Code: unix.BPF_RET, K: dropPacket},
 	})
 }
 
-// The network of ICMP for package net, the types of its echo messages, offsets in them, and the size of their header.
+// ICMP constants: the network name for package net, the echo message types, and the field offsets and size of an echo header.
 const (
-	icmpNetwork                   = "ip4:1"
-	echoReply, echoRequest        = 0, 8
-	echoCheck, echoID, echoHeader = 2, 4, 8
+	icmpNetwork                                       = "ip4:1"
+	echoReply, echoRequest                            = 0, 8
+	echoChecksumOffset, echoIDOffset, echoHeaderBytes = 2, 4, 8
 )
 
-// echo is an ICMP echo request or reply.
-type echo struct {
+// echoPacket is an ICMP echo request or reply.
+type echoPacket struct {
 	to      netip.Addr
 	message []byte // without the IP header
 }
 
-// parseEcho reads an IPv4 packet of ICMP. ok is false unless it is an intact echo message of the given type.
-func parseEcho(packet []byte, kind byte) (e echo, ok bool) {
-	if len(packet) < ipHeader {
-		return echo{}, false
+// parseEcho parses an IPv4 ICMP packet. ok is false unless it is an intact echo message of the given type.
+func parseEcho(packet []byte, kind byte) (e echoPacket, ok bool) {
+	if len(packet) < ipHeaderBytes {
+		return echoPacket{}, false
 	}
 	headerLength := int(packet[0]&0x0f) * 4
-	if headerLength < ipHeader || len(packet) < headerLength+echoHeader {
-		return echo{}, false
+	if headerLength < ipHeaderBytes || len(packet) < headerLength+echoHeaderBytes {
+		return echoPacket{}, false
 	}
-	e = echo{netip.AddrFrom4([4]byte(packet[ipDestination:])), packet[headerLength:]}
+	e = echoPacket{netip.AddrFrom4([4]byte(packet[ipDestination:])), packet[headerLength:]}
 	return e, e.message[0] == kind && e.message[1] == 0 && checksum(0, e.message) == 0
 }
 
-func (e echo) id() uint16 { return binary.BigEndian.Uint16(e.message[echoID:]) }
+func (e echoPacket) id() uint16 { return binary.BigEndian.Uint16(e.message[echoIDOffset:]) }
 
-// with changes the type and the identifier of the message in place, and returns the message.
-func (e echo) with(kind byte, id uint16) []byte {
+// rewrite changes the message's type and identifier in place, updates its checksum, and returns it.
+func (e echoPacket) rewrite(kind byte, id uint16) []byte {
 	e.message[0] = kind
-	binary.BigEndian.PutUint16(e.message[echoID:], id)
-	clear(e.message[echoCheck:echoID])
-	binary.BigEndian.PutUint16(e.message[echoCheck:], checksum(0, e.message))
+	binary.BigEndian.PutUint16(e.message[echoIDOffset:], id)
+	clear(e.message[echoChecksumOffset:echoIDOffset])
+	binary.BigEndian.PutUint16(e.message[echoChecksumOffset:], checksum(0, e.message))
 	return e.message
 }

@@ -48,7 +48,7 @@ func openForPings(t *testing.T) (*Gateway, *net.IPConn) {
 	machine, err := newNamespace()
 	check(t, err)
 	t.Cleanup(func() { machine.Close() })
-	check(t, within(machine, func() error {
+	check(t, inNamespace(machine, func() error {
 		loopback := &netlink.Device{LinkAttrs: netlink.LinkAttrs{Name: "lo", Index: 1}}
 		if err := netlink.LinkSetUp(loopback); err != nil {
 			return err
@@ -56,9 +56,9 @@ func openForPings(t *testing.T) (*Gateway, *net.IPConn) {
 		return netlink.AddrAdd(loopback, &netlink.Addr{IPNet: &net.IPNet{IP: net.ParseIP(livingHost), Mask: net.CIDRMask(32, 32)}})
 	}))
 	set := NewSet(pingRules{}, nil)
-	set.pings = budget{free: 4}
+	set.pings = fairLimit{free: 4}
 	set.dialICMP = func(ctx context.Context, to netip.Addr) (c net.Conn, err error) {
-		err = within(machine, func() (err error) { c, err = dialICMP(ctx, to); return err })
+		err = inNamespace(machine, func() (err error) { c, err = dialICMP(ctx, to); return err })
 		return c, err
 	}
 	container, err := newNamespace()
@@ -68,7 +68,7 @@ func openForPings(t *testing.T) (*Gateway, *net.IPConn) {
 	check(t, err)
 	t.Cleanup(g.close)
 	var socket *net.IPConn
-	check(t, within(g.inner, func() (err error) { socket, err = net.ListenIP(icmpNetwork, nil); return err }))
+	check(t, inNamespace(g.inner, func() (err error) { socket, err = net.ListenIP(icmpNetwork, nil); return err }))
 	t.Cleanup(func() { socket.Close() })
 	check(t, socket.SetDeadline(time.Now().Add(time.Minute)))
 	return g, socket
@@ -76,7 +76,7 @@ func openForPings(t *testing.T) (*Gateway, *net.IPConn) {
 
 func sendPing(t *testing.T, socket *net.IPConn, to string, id uint16, size int) []byte {
 	t.Helper()
-	request := echo{message: bytes.Repeat([]byte{0, 0, 7}, size)[:size]}.with(echoRequest, id)
+	request := echoPacket{message: bytes.Repeat([]byte{0, 0, 7}, size)[:size]}.rewrite(echoRequest, id)
 	_, err := socket.WriteTo(request, &net.IPAddr{IP: net.ParseIP(to)})
 	check(t, err)
 	return request
@@ -85,11 +85,11 @@ func sendPing(t *testing.T, socket *net.IPConn, to string, id uint16, size int) 
 // expectReply fails unless the next packet answers the request, and comes from the given address.
 func expectReply(t *testing.T, socket *net.IPConn, from string, request []byte) {
 	t.Helper()
-	buf := make([]byte, maxDatagram)
+	buf := make([]byte, maxDatagramBytes)
 	n, sender, err := socket.ReadFrom(buf)
 	check(t, err)
-	if reply := buf[:n]; sender.String() != from || reply[0] != echoReply || checksum(0, reply) != 0 || !bytes.Equal(reply[echoID:], request[echoID:]) {
-		t.Fatalf("%s has sent %d bytes that begin with %x; want the reply of %s", sender, n, reply[:echoHeader], from)
+	if reply := buf[:n]; sender.String() != from || reply[0] != echoReply || checksum(0, reply) != 0 || !bytes.Equal(reply[echoIDOffset:], request[echoIDOffset:]) {
+		t.Fatalf("%s has sent %d bytes that begin with %x; want the reply of %s", sender, n, reply[:echoHeaderBytes], from)
 	}
 }
 
@@ -99,7 +99,7 @@ func TestOnlyWhatRunsAnswersAPing(t *testing.T) {
 	for _, silent := range []string{deadHost, forbiddenHost, exitedService, "240.0.0.9"} {
 		sendPing(t, socket, silent, 1, 64)
 	}
-	for _, size := range []int{echoHeader, 65, 9000} {
+	for _, size := range []int{echoHeaderBytes, 65, 9000} {
 		for _, host := range []string{livingHost, remoteService, localService} {
 			expectReply(t, socket, host, sendPing(t, socket, host, 2, size))
 		}
@@ -122,10 +122,10 @@ func TestPingsAreBounded(t *testing.T) {
 }
 
 func FuzzEcho(f *testing.F) {
-	f.Add(append([]byte("E123456789abcdefghij"), echo{message: make([]byte, 9)}.with(echoRequest, 1)...))
+	f.Add(append([]byte("E123456789abcdefghij"), echoPacket{message: make([]byte, 9)}.rewrite(echoRequest, 1)...))
 	f.Fuzz(func(t *testing.T, packet []byte) {
 		if request, ok := parseEcho(packet, echoRequest); ok && len(packet) <= unix.IP_MAXPACKET {
-			if reply := request.with(echoReply, 7); checksum(0, reply) != 0 || binary.BigEndian.Uint16(reply[echoID:]) != 7 {
+			if reply := request.rewrite(echoReply, 7); checksum(0, reply) != 0 || binary.BigEndian.Uint16(reply[echoIDOffset:]) != 7 {
 				t.Errorf("the reply is %x", reply)
 			}
 		}

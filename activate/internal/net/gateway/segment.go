@@ -10,19 +10,20 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// Sizes of the headers without options, offsets in them, and flags.
+// Sizes of the IP and TCP headers without options, offsets of their fields, and TCP flags.
 const (
-	ipHeader, tcpHeader                                = 20, 20
+	ipHeaderBytes, tcpHeaderBytes                      = 20, 20
 	ipSource, ipDestination                            = 12, 16
 	tcpSequence, tcpAck, tcpLength, tcpFlags, tcpCheck = 4, 8, 12, 13, 16
 	flagSYN, flagRST, flagACK                          = 0x02, 0x04, 0x10
-	plainIPv4                                          = 0x45 // the first byte of a packet without options
+	plainIPv4                                          = 0x45 // the first byte of an IPv4 packet without options
 )
 
-// Results of a socket's filter.
+// Return values of a classic BPF socket filter.
 const dropPacket, keepPacket = 0, math.MaxUint32
 
-// filterSYNs decides about the container's SYNs, and about all other packets. The SYNs that the gateway repeats have a mark.
+// filterSYNs attaches a socket filter that returns syn for the container's SYNs, and other for all other packets. SYNs that the gateway re-injects
+// are marked, and count as other.
 func filterSYNs(c syscall.Conn, tcpOffset, syn, other uint32) error {
 	const mark = math.MaxUint32 - 0x1000 + 1 + 20 // SKF_AD_OFF + SKF_AD_MARK
 	return attachFilter(c, []unix.SockFilter{
@@ -37,41 +38,41 @@ func filterSYNs(c syscall.Conn, tcpOffset, syn, other uint32) error {
 }
 
 func attachFilter(c syscall.Conn, code []unix.SockFilter) error {
-	return control(c, func(fd int) error {
+	return withFD(c, func(fd int) error {
 		return unix.SetsockoptSockFprog(fd, unix.SOL_SOCKET, unix.SO_ATTACH_FILTER, &unix.SockFprog{Len: uint16(len(code)), Filter: &code[0]})
 	})
 }
 
-// segment is an IPv4 packet of TCP.
-type segment []byte
+// tcpPacket is a raw IPv4 packet that contains a TCP segment.
+type tcpPacket []byte
 
-func (s segment) valid() bool { return len(s) >= ipHeader+tcpHeader && s[0] == plainIPv4 }
+func (s tcpPacket) valid() bool { return len(s) >= ipHeaderBytes+tcpHeaderBytes && s[0] == plainIPv4 }
 
-func (s segment) ends() ends {
+func (s tcpPacket) endpoints() endpoints {
 	at := func(address, port int) netip.AddrPort {
 		return netip.AddrPortFrom(netip.AddrFrom4([4]byte(s[address:])), binary.BigEndian.Uint16(s[port:]))
 	}
-	return ends{at(ipSource, ipHeader), at(ipDestination, ipHeader+2)}
+	return endpoints{at(ipSource, ipHeaderBytes), at(ipDestination, ipHeaderBytes+2)}
 }
 
-// refusal returns the answer of a port where nobody listens.
-func (s segment) refusal() segment {
-	syn := s[ipHeader:]
-	r := slices.Concat(s[:ipSource], s[ipDestination:ipHeader], s[ipSource:ipDestination], syn[2:4], syn[:2], make(segment, tcpHeader-4))
-	tcp := r[ipHeader:]
+// resetReply returns the RST packet with which a closed port would answer this SYN.
+func (s tcpPacket) resetReply() tcpPacket {
+	syn := s[ipHeaderBytes:]
+	r := slices.Concat(s[:ipSource], s[ipDestination:ipHeaderBytes], s[ipSource:ipDestination], syn[2:4], syn[:2], make(tcpPacket, tcpHeaderBytes-4))
+	tcp := r[ipHeaderBytes:]
 	binary.BigEndian.PutUint32(tcp[tcpAck:], binary.BigEndian.Uint32(syn[tcpSequence:])+1)
-	tcp[tcpLength], tcp[tcpFlags] = tcpHeader/4<<4, flagRST|flagACK
+	tcp[tcpLength], tcp[tcpFlags] = tcpHeaderBytes/4<<4, flagRST|flagACK
 	return r
 }
 
-// seal sets TCP's checksum, which a veth device leaves unfinished. The kernel sets the length and the checksum of IP.
-func (s segment) seal() {
-	check := s[ipHeader+tcpCheck:][:2]
+// setChecksum computes the TCP checksum, which a veth device leaves incomplete. The kernel fills in the IP length and checksum.
+func (s tcpPacket) setChecksum() {
+	check := s[ipHeaderBytes+tcpCheck:][:2]
 	clear(check)
-	binary.BigEndian.PutUint16(check, checksum(uint32(unix.IPPROTO_TCP+len(s)-ipHeader), s[ipSource:]))
+	binary.BigEndian.PutUint16(check, checksum(uint32(unix.IPPROTO_TCP+len(s)-ipHeaderBytes), s[ipSource:]))
 }
 
-// checksum returns the internet checksum (RFC 1071) of at most 64 KiB of data, beginning with the given sum.
+// checksum returns the internet checksum (RFC 1071) of at most 64 KiB of data, starting from the partial sum given.
 func checksum(sum uint32, data []byte) uint16 {
 	for i, b := range data {
 		sum += uint32(b) << (8 - i%2*8)

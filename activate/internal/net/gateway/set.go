@@ -22,81 +22,81 @@ import (
 )
 
 const (
-	maxStreams   = 16384
-	maxFlows     = 8192
-	maxListened  = 4096
-	enterTimeout = 5 * time.Second
+	maxStreams             = 16384
+	maxFlows               = 8192
+	maxRememberedListeners = 4096
+	enterTimeout           = 5 * time.Second
 )
 
-// Rules say where the connections of containers go.
+// Rules decide where the connections of containers go, and which are allowed.
 type Rules interface {
 	Route(system, caller string, asked netip.AddrPort) (_ sockhook.Way, allowed bool)
 	NodePort(protocol localsock.Protocol, to netip.AddrPort, host string) sockhook.NodePort
 	Presence(system, caller string, virtual netip.Addr) routing.Presence
 }
 
-// Set is the gateways of one keeper. Safe for concurrent use.
+// Set holds the gateways of all containers of one keeper. It is safe for concurrent use.
 type Set struct {
 	rules          Rules
 	log            func(start, line string)
 	pool           *splice.Pool
-	streams, flows budget
-	pings          budget
+	streams, flows fairLimit
+	pings          fairLimit
 	dialICMP       func(context.Context, netip.Addr) (net.Conn, error)
-	arriving       sync.RWMutex // held for reading while a handshake begins
-	handshakes     atomic.Int64 // connections that a container may have, and the pool has not
+	arriving       sync.RWMutex // read-locked while a TCP handshake is started; Freeze takes the write lock
+	handshakes     atomic.Int64 // connections that a container may see as established, but that pool does not relay yet
 
-	mu         sync.Mutex // guards what follows
+	mu         sync.Mutex // guards the fields below
 	byStart    map[string]*Gateway
 	byInstance map[string]*Gateway
-	listened   map[netip.AddrPort]bool // ports of services that have accepted a connection
-	pingIDs    map[uint16]bool         // the identifiers that pings have on the machine
+	listened   map[netip.AddrPort]bool // service addresses that have accepted a connection before
+	pingIDs    map[uint16]bool         // the ICMP identifiers in use on the machine
 }
 
-// NewSet returns a Set without gateways. log writes a line to the log of a container.
+// NewSet returns an empty Set. log writes a line to the log of the container with the given start id.
 func NewSet(rules Rules, log func(start, line string)) *Set {
 	var files unix.Rlimit
 	_ = unix.Getrlimit(unix.RLIMIT_NOFILE, &files) // cannot fail
 	affordable := files.Cur / 8
 	return &Set{rules: rules, log: log, pool: splice.NewPool(), byStart: map[string]*Gateway{}, byInstance: map[string]*Gateway{}, listened: map[netip.AddrPort]bool{},
-		streams: budget{free: int(min(maxStreams, affordable))}, flows: budget{free: int(min(maxFlows, affordable/2))},
-		pings: budget{free: int(min(maxPings, affordable/4))}, pingIDs: map[uint16]bool{}, dialICMP: dialICMP}
+		streams: fairLimit{free: int(min(maxStreams, affordable))}, flows: fairLimit{free: int(min(maxFlows, affordable/2))},
+		pings: fairLimit{free: int(min(maxPings, affordable/4))}, pingIDs: map[uint16]bool{}, dialICMP: dialICMP}
 }
 
-// Open gives a network to the namespace of a container.
+// Open creates a gateway that connects a container's network namespace.
 func (s *Set) Open(o Owner, namespace *os.File) (*Gateway, error) {
-	return s.add(o, func(g *Gateway) error { return g.build(namespace) })
+	return s.add(o, func(g *Gateway) error { return g.setUpNetwork(namespace) })
 }
 
 func (s *Set) add(o Owner, fill func(*Gateway) error) (*Gateway, error) {
-	g := &Gateway{Owner: o, set: s, pending: map[ends]*attempt{}, flows: map[ends]*flow{}, pings: map[pingKey]*ping{}}
+	g := &Gateway{Owner: o, set: s, pending: map[endpoints]*pendingConn{}, flows: map[endpoints]*udpFlow{}, pings: map[pingKey]*pingSession{}}
 	g.ctx, g.end = context.WithCancel(context.Background())
 	if err := fill(g); err != nil {
 		g.close()
 		return nil, fmt.Errorf("set up the container's network: %w", err)
 	}
 	if err := g.listenForPings(); err == nil {
-		go g.repeat(g.takePing)
-	} else { // TCP and UDP work without it. The keeper's lock, which log needs, may be held by the caller
+		go g.loopUntilClosed(g.handleNextPing)
+	} else { // Not fatal, because TCP and UDP still work. Log in a goroutine: the caller may hold the keeper's lock, which log needs.
 		go s.log(o.Start, fmt.Sprintf("the container cannot ping: %v", err))
 	}
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	s.byStart[o.Start], s.byInstance[o.Instance] = g, g
 	go g.watchSYNs()
-	go g.repeat(g.accept)
-	go g.repeat(g.takeDatagram)
+	go g.loopUntilClosed(g.accept)
+	go g.loopUntilClosed(g.forwardFirstDatagram)
 	return g, nil
 }
 
-// Of returns the gateway of a start, or nil.
+// Of returns the gateway of the container with the given start id, or nil.
 func (s *Set) Of(start string) *Gateway {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	return s.byStart[start]
 }
 
-// Remove ends the gateway of a start, if it has one.
+// Remove closes the gateway of the container with the given start id, if it has one, after a short delay.
 func (s *Set) Remove(start string) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -104,11 +104,11 @@ func (s *Set) Remove(start string) {
 		if delete(s.byStart, start); s.byInstance[g.Instance] == g {
 			delete(s.byInstance, g.Instance)
 		}
-		time.AfterFunc(lastWords, g.close)
+		time.AfterFunc(lingerAfterExit, g.close)
 	}
 }
 
-// Enter connects to any of the containers that accepts.
+// Enter connects to one of the containers in e, trying them in random order until one accepts.
 func (s *Set) Enter(ctx context.Context, e handoff.Entry) (c net.Conn, err error) {
 	ctx, cancel := context.WithTimeout(ctx, enterTimeout)
 	defer cancel()
@@ -136,20 +136,21 @@ func (s *Set) hasListened(at netip.AddrPort) bool {
 func (s *Set) noteListened(at netip.AddrPort) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	if len(s.listened) >= maxListened {
+	if len(s.listened) >= maxRememberedListeners {
 		clear(s.listened)
 	}
 	s.listened[at] = true
 }
 
-// budget bounds what containers have open. Each may have as many as are still free, so none starves the others.
-type budget struct {
-	mu    sync.Mutex // guards what follows
+// fairLimit limits the connections, flows or pings that containers have open. Each may hold only as many as are still free, so none starves the
+// others.
+type fairLimit struct {
+	mu    sync.Mutex // guards the fields below
 	free  int
 	taken map[*Gateway]int
 }
 
-func (b *budget) take(g *Gateway) bool {
+func (b *fairLimit) tryAcquire(g *Gateway) bool {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	if b.taken[g] >= b.free {
@@ -163,7 +164,7 @@ func (b *budget) take(g *Gateway) bool {
 	return true
 }
 
-func (b *budget) release(g *Gateway) {
+func (b *fairLimit) release(g *Gateway) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	b.free++

@@ -8,16 +8,16 @@ import (
 	"github.com/vishvananda/netlink"
 )
 
-// This file has what a gateway does for a container that runs a VPN, and for the containers that share its network.
+// This file supports containers that run a VPN, and other containers that share such a container's network.
 
-// virtualAddresses is the range of state.VirtualAddress.
+// virtualAddresses is the range from which state.VirtualAddress assigns the services' addresses.
 var virtualAddresses = &net.IPNet{IP: net.IPv4(240, 0, 0, 0), Mask: net.CIDRMask(5, 32)}
 
-// RouteServicesDirectly gives the addresses of services a route of their own, as for a local network. A VPN client then leaves
-// them out of its tunnel, as it does with the subnet of a Docker network.
+// RouteServicesDirectly adds an on-link route for the services' virtual addresses in the container. A VPN client then keeps them out of its tunnel,
+// as it does for the subnet of a Docker network.
 func (g *Gateway) RouteServicesDirectly() error {
-	err := within(g.inner, func() error {
-		link, err := netlink.LinkByName(device)
+	err := inNamespace(g.inner, func() error {
+		link, err := netlink.LinkByName(containerInterface)
 		if err != nil {
 			return err
 		}
@@ -29,17 +29,17 @@ func (g *Gateway) RouteServicesDirectly() error {
 	return nil
 }
 
-// Namespace opens the network namespace of the container. The caller closes the file.
+// Namespace opens the network namespace of the container. The caller must close the file.
 func (g *Gateway) Namespace() (ns *os.File, err error) {
-	err = control(g.inner, func(fd int) (err error) {
-		ns, err = duplicate(fd)
+	err = withFD(g.inner, func(fd int) (err error) {
+		ns, err = dupFile(fd)
 		return err
 	})
 	return ns, err
 }
 
-// AddNeighbour makes Enter lead to this gateway for another instance too. While such a neighbour exists, the gateway makes new connections
-// only if ownerRuns. A tunnel ends with its owner, and the neighbour's packets would then take the default route.
+// AddNeighbour registers another instance that shares this gateway's network, so that Enter reaches it. From then on, the gateway opens connections
+// only while ownerRuns is true: the owner's VPN ends with it, and traffic would leak through the default route.
 func (g *Gateway) AddNeighbour(instance string, ownerRuns func() bool) {
 	g.set.mu.Lock()
 	defer g.set.mu.Unlock()
@@ -48,9 +48,9 @@ func (g *Gateway) AddNeighbour(instance string, ownerRuns func() bool) {
 	g.ownerRuns.Store(&ownerRuns)
 }
 
-// RemoveNeighbour undoes AddNeighbour. If the owner has ended, the gateway stays closed, for packets may still be queued.
+// RemoveNeighbour undoes AddNeighbour. If the owner has ended, the gateway keeps refusing connections, because packets may still be queued.
 func (g *Gateway) RemoveNeighbour(instance string) {
-	isOpen := g.isOpen()
+	isOpen := g.mayConnect()
 	g.set.mu.Lock()
 	defer g.set.mu.Unlock()
 	if g.set.byInstance[instance] == g {
@@ -61,8 +61,8 @@ func (g *Gateway) RemoveNeighbour(instance string) {
 	}
 }
 
-// isOpen reports whether the gateway may make a new connection.
-func (g *Gateway) isOpen() bool {
+// mayConnect reports whether the gateway may open new connections. It may not after the owner of a shared network has ended.
+func (g *Gateway) mayConnect() bool {
 	ownerRuns := g.ownerRuns.Load()
 	return ownerRuns == nil || (*ownerRuns)()
 }

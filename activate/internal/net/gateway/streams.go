@@ -10,46 +10,46 @@ import (
 )
 
 const (
-	maxSYN = 1500
-	// handshakeTimeout ends an attempt whose program has given up while the gateway was connecting.
+	maxSYNBytes = 1500
+	// handshakeTimeout is how long a connection waits for the container's handshake. The program may have given up while the gateway was connecting.
 	handshakeTimeout = 2 * time.Second
 )
 
-// attempt is a connection that the container has asked for. Gateway.mu guards it.
-type attempt struct {
-	syn     segment
-	far     net.Conn    // nil while it is being made
-	expires *time.Timer // set with far
+// pendingConn is a TCP connection that the container has requested, and whose handshake is not complete. Gateway.mu guards it.
+type pendingConn struct {
+	syn     tcpPacket
+	far     net.Conn    // the connection to the destination; nil while it is being dialed
+	expires *time.Timer // set together with far
 }
 
-// watchSYNs answers the container only when its destination has, so that connect(2) tells the truth.
+// watchSYNs intercepts the container's SYNs, and answers each only after the destination has, so that connect(2) returns the real result.
 func (g *Gateway) watchSYNs() {
-	buf := make(segment, maxSYN)
-	g.repeat(func() error {
+	buf := make(tcpPacket, maxSYNBytes)
+	g.loopUntilClosed(func() error {
 		n, err := g.raw.Read(buf)
 		if err == nil && buf[:n].valid() {
-			g.takeSYN(slices.Clone(buf[:n]))
+			g.handleSYN(slices.Clone(buf[:n]))
 		}
 		return err
 	})
 }
 
-func (g *Gateway) takeSYN(syn segment) {
+func (g *Gateway) handleSYN(syn tcpPacket) {
 	g.mu.Lock()
 	defer g.mu.Unlock()
-	switch a := g.pending[syn.ends()]; {
+	switch a := g.pending[syn.endpoints()]; {
 	case a != nil && a.far != nil:
-		g.send(syn)
+		g.injectPacket(syn)
 	case a != nil:
 		a.syn = syn
-	case g.set.streams.take(g): // else the container repeats it
-		a = &attempt{syn: syn}
-		g.pending[syn.ends()] = a
-		go g.try(syn.ends(), a)
+	case g.set.streams.tryAcquire(g): // at the limit the SYN is dropped, and the container retransmits it
+		a = &pendingConn{syn: syn}
+		g.pending[syn.endpoints()] = a
+		go g.dialAndAnswerSYN(syn.endpoints(), a)
 	}
 }
 
-func (g *Gateway) try(e ends, a *attempt) {
+func (g *Gateway) dialAndAnswerSYN(e endpoints, a *pendingConn) {
 	far, err := g.connect(false, e.to)
 	g.set.arriving.RLock()
 	defer g.set.arriving.RUnlock()
@@ -58,27 +58,27 @@ func (g *Gateway) try(e ends, a *attempt) {
 	if err != nil {
 		delete(g.pending, e)
 		g.set.streams.release(g)
-		g.send(a.syn.refusal())
+		g.injectPacket(a.syn.resetReply())
 		return
 	}
 	g.set.handshakes.Add(1)
 	a.far, a.expires = far, time.AfterFunc(handshakeTimeout, func() {
-		if far := g.claim(e); far != nil {
+		if far := g.takePendingConn(e); far != nil {
 			splice.Reset(far)
 			g.set.streams.release(g)
 			g.set.handshakes.Add(-1)
 		}
 	})
-	g.send(a.syn)
+	g.injectPacket(a.syn)
 }
 
-func (g *Gateway) send(s segment) {
-	s.seal()
-	_, _ = g.raw.WriteToIP(s, &net.IPAddr{IP: s.ends().to.Addr().AsSlice()}) // the container repeats its SYN
+func (g *Gateway) injectPacket(s tcpPacket) {
+	s.setChecksum()
+	_, _ = g.raw.WriteToIP(s, &net.IPAddr{IP: s.endpoints().to.Addr().AsSlice()}) // on error, the container retransmits its SYN
 }
 
-// claim ends an attempt that has succeeded, and returns its connection; nil if there is none.
-func (g *Gateway) claim(e ends) net.Conn {
+// takePendingConn removes a successfully dialed pendingConn, and returns its connection to the destination. It returns nil if there is none.
+func (g *Gateway) takePendingConn(e endpoints) net.Conn {
 	g.mu.Lock()
 	defer g.mu.Unlock()
 	a := g.pending[e]
@@ -95,13 +95,13 @@ func (g *Gateway) accept() error {
 	if err != nil {
 		return err
 	}
-	e := ends{near.RemoteAddr().(*net.TCPAddr).AddrPort(), near.LocalAddr().(*net.TCPAddr).AddrPort()}
+	e := endpoints{near.RemoteAddr().(*net.TCPAddr).AddrPort(), near.LocalAddr().(*net.TCPAddr).AddrPort()}
 	release := func() { g.set.streams.release(g) }
-	switch far := g.claim(e); {
+	switch far := g.takePendingConn(e); {
 	case far != nil:
 		g.Join(context.Background(), near, far, release)
 		g.set.handshakes.Add(-1)
-	case g.set.streams.take(g): // a stalled machine has let the attempt expire
+	case g.set.streams.tryAcquire(g): // the pendingConn has expired because the machine stalled, so dial again
 		go func() {
 			if far, err := g.connect(false, e.to); err == nil {
 				g.Join(context.Background(), near, far, release)

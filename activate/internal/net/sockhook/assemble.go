@@ -7,147 +7,149 @@ import (
 	"github.com/cilium/ebpf/asm"
 )
 
-// All programs keep their context in one register, and lay out their stack in one way.
+// All BPF programs keep their context pointer in the same register, and share this stack layout.
 const (
-	ctx   = asm.R6
-	frame = asm.R10
+	ctxReg   = asm.R6
+	stackReg = asm.R10
 
-	atKey    = -keySize           // the key of a rule
-	atFlow   = atKey - flowSize   // the key of replies and asked: a socket's cookie, and its peer
-	atPeer   = atFlow + 8         // an endpoint
-	atAsked  = atFlow - keySize   // an endpoint
-	atTime   = atAsked - 8        // a value of replies
-	atPorts  = atTime - 8         // a packet's source and destination port
-	atHeader = atPorts - ip6Bytes // its IP header
+	stackKey    = -keySize              // the key for a lookup in the rules map
+	stackFlow   = stackKey - flowSize   // the key for the maps replies and asked: a socket's cookie, followed by its peer
+	stackPeer   = stackFlow + 8         // the peer's endpoint
+	stackAsked  = stackFlow - keySize   // the endpoint that the program asked for
+	stackTime   = stackAsked - 8        // a timestamp, as stored in the replies map
+	stackPorts  = stackTime - 8         // a packet's source and destination ports
+	stackHeader = stackPorts - ip6Bytes // a packet's IP header
 
-	// An endpoint is an address and a port, laid out as a key whose other fields are 0.
+	// An endpoint is an IP address and a port, laid out like a rule's key whose other fields are 0.
 	flowSize = 8 + keySize
 )
 
-// Offsets in the note that a socket carries, and its size.
+// Field offsets and size of the "note": the per-socket storage that these programs attach to a socket.
 const (
-	notePeer, noteAsked             = 0, keySize // endpoints: where it is connected, and what the program asked for
+	notePeer, noteAsked             = 0, keySize // two endpoints: where the socket is really connected, and what the program asked for
 	noteStamp, noteV6Only, noteSize = 2 * keySize, 2*keySize + 4, 2*keySize + 8
 )
 
 // Offsets in struct bpf_sock.
 const sockDevice, sockType, sockProtocol, sockPriority, sockIP4, sockIP6, sockPort, sockState = 0, 8, 12, 20, 24, 28, 44, 72
 
-const loopbackDevice = 1 // its index in every network namespace
+const loopbackDevice = 1 // the loopback interface has this index in every network namespace
 
-// Labels at the end of every program.
-const pass, reject = "pass", "reject"
+// Jump labels at the end of every BPF program, for allowing and denying the operation.
+const labelPass, labelReject = "pass", "reject"
 
-// mappedPrefix is the third word of an IPv4-mapped address.
-var mappedPrefix = int32(binary.NativeEndian.Uint32([]byte{0, 0, 0xff, 0xff}))
+// ipv4MappedPrefix is the third 32-bit word of an IPv4-mapped IPv6 address.
+var ipv4MappedPrefix = int32(binary.NativeEndian.Uint32([]byte{0, 0, 0xff, 0xff}))
 
-// program is BPF code that is being written.
-type program struct {
-	*kernel
+// programBuilder accumulates the instructions of one BPF program.
+type programBuilder struct {
+	*bpfState
 	code asm.Instructions
 }
 
-func (k *kernel) assemble(write func(*program)) asm.Instructions {
-	p := &program{kernel: k}
-	p.add(asm.Mov.Reg(ctx, asm.R1))
+func (k *bpfState) assemble(write func(*programBuilder)) asm.Instructions {
+	p := &programBuilder{bpfState: k}
+	p.emit(asm.Mov.Reg(ctxReg, asm.R1))
 	write(p)
-	p.add(asm.Mov.Imm(asm.R0, 1).WithSymbol(pass), asm.Return())
-	if len(p.code.ReferenceOffsets()[reject]) > 0 { // the verifier refuses unreachable code
-		p.add(asm.Mov.Imm(asm.R0, 0).WithSymbol(reject), asm.Return())
+	p.emit(asm.Mov.Imm(asm.R0, 1).WithSymbol(labelPass), asm.Return())
+	if len(p.code.ReferenceOffsets()[labelReject]) > 0 { // only if it is used, because the verifier rejects unreachable code
+		p.emit(asm.Mov.Imm(asm.R0, 0).WithSymbol(labelReject), asm.Return())
 	}
 	return p.code
 }
 
-func (p *program) add(code ...asm.Instruction) { p.code = append(p.code, code...) }
+func (p *programBuilder) emit(code ...asm.Instruction) { p.code = append(p.code, code...) }
 
-func (p *program) label(name string) { p.add(asm.Mov.Reg(ctx, ctx).WithSymbol(name)) }
+func (p *programBuilder) label(name string) { p.emit(asm.Mov.Reg(ctxReg, ctxReg).WithSymbol(name)) }
 
-// move copies one field, through R1.
-func (p *program) move(to asm.Register, toOffset int16, from asm.Register, fromOffset int16, size asm.Size) {
-	p.add(asm.LoadMem(asm.R1, from, fromOffset, size), asm.StoreMem(to, toOffset, asm.R1, size))
+// copyField emits code that copies one field in memory. It overwrites R1.
+func (p *programBuilder) copyField(to asm.Register, toOffset int16, from asm.Register, fromOffset int16, size asm.Size) {
+	p.emit(asm.LoadMem(asm.R1, from, fromOffset, size), asm.StoreMem(to, toOffset, asm.R1, size))
 }
 
-// moveWords copies a multiple of four bytes.
-func (p *program) moveWords(to asm.Register, toOffset int16, from asm.Register, fromOffset, bytes int16) {
+// copyWords emits code that copies a multiple of four bytes.
+func (p *programBuilder) copyWords(to asm.Register, toOffset int16, from asm.Register, fromOffset, bytes int16) {
 	for i := int16(0); i < bytes; i += 4 {
-		p.move(to, toOffset+i, from, fromOffset+i, asm.Word)
+		p.copyField(to, toOffset+i, from, fromOffset+i, asm.Word)
 	}
 }
 
-// set stores a constant. Before Linux 6.4 only a register can be stored in a context.
-func (p *program) set(to asm.Register, offset int16, n int32, size asm.Size) {
-	p.add(asm.Mov.Imm(asm.R1, n), asm.StoreMem(to, offset, asm.R1, size))
+// storeConst emits code that stores a constant through R1, because before Linux 6.4 only a register can be stored into a context.
+func (p *programBuilder) storeConst(to asm.Register, offset int16, n int32, size asm.Size) {
+	p.emit(asm.Mov.Imm(asm.R1, n), asm.StoreMem(to, offset, asm.R1, size))
 }
 
-// zero clears a key or an endpoint.
-func (p *program) zero(to asm.Register, offset int16) {
+// zeroKey emits code that clears a key or an endpoint.
+func (p *programBuilder) zeroKey(to asm.Register, offset int16) {
 	for i := int16(0); i < keySize; i += 8 {
-		p.set(to, offset+i, 0, asm.DWord)
+		p.storeConst(to, offset+i, 0, asm.DWord)
 	}
 }
 
-// jump goes to a label if a field compares so with n.
-func (p *program) jump(from asm.Register, offset int16, size asm.Size, op asm.JumpOp, n int32, label string) {
-	p.add(asm.LoadMem(asm.R1, from, offset, size), op.Imm32(asm.R1, n, label))
+// jumpIf emits a jump to label, taken if the field at from+offset compares to n as op says.
+func (p *programBuilder) jumpIf(from asm.Register, offset int16, size asm.Size, op asm.JumpOp, n int32, label string) {
+	p.emit(asm.LoadMem(asm.R1, from, offset, size), op.Imm32(asm.R1, n, label))
 }
 
-// onAction is jump for the action of a rule.
-func (p *program) onAction(rule asm.Register, op asm.JumpOp, a action, label string) {
-	p.jump(rule, valueAction, asm.Half, op, int32(a), label)
+// jumpIfAction emits a jump to label, taken if a rule's action compares to a as op says.
+func (p *programBuilder) jumpIfAction(rule asm.Register, op asm.JumpOp, a ruleAction, label string) {
+	p.jumpIf(rule, valueAction, asm.Half, op, int32(a), label)
 }
 
-// ask calls a helper with the context.
-func (p *program) ask(helper asm.BuiltinFunc) { p.add(asm.Mov.Reg(asm.R1, ctx), helper.Call()) }
-
-// onMap calls a helper with a map and a key on the stack.
-func (p *program) onMap(helper asm.BuiltinFunc, m *ebpf.Map, key int32) {
-	p.add(asm.LoadMapPtr(asm.R1, m.FD()), asm.Mov.Reg(asm.R2, frame), asm.Add.Imm(asm.R2, key), helper.Call())
+// callWithCtx emits a call of a BPF helper, with the program's context as the first argument.
+func (p *programBuilder) callWithCtx(helper asm.BuiltinFunc) {
+	p.emit(asm.Mov.Reg(asm.R1, ctxReg), helper.Call())
 }
 
-// putFlow stores a value from the stack under atFlow.
-func (p *program) putFlow(m *ebpf.Map, value int32) {
-	p.add(asm.Mov.Reg(asm.R3, frame), asm.Add.Imm(asm.R3, value), asm.Mov.Imm(asm.R4, 0))
-	p.onMap(asm.FnMapUpdateElem, m, atFlow)
+// callMapHelper emits a call of a BPF helper, with a map and a key on the stack as its arguments.
+func (p *programBuilder) callMapHelper(helper asm.BuiltinFunc, m *ebpf.Map, key int32) {
+	p.emit(asm.LoadMapPtr(asm.R1, m.FD()), asm.Mov.Reg(asm.R2, stackReg), asm.Add.Imm(asm.R2, key), helper.Call())
 }
 
-// completeFlow puts the socket's cookie in front of atPeer.
-func (p *program) completeFlow() {
-	p.ask(asm.FnGetSocketCookie)
-	p.add(asm.StoreMem(frame, atFlow, asm.R0, asm.DWord))
+// putFlow emits code that stores a value from the stack in the map m, under the flow key at stackFlow.
+func (p *programBuilder) putFlow(m *ebpf.Map, value int32) {
+	p.emit(asm.Mov.Reg(asm.R3, stackReg), asm.Add.Imm(asm.R3, value), asm.Mov.Imm(asm.R4, 0))
+	p.callMapHelper(asm.FnMapUpdateElem, m, stackFlow)
 }
 
-// findRule leaves the rule for atKey in R0, or 0.
-func (p *program) findRule(k kind) {
-	p.set(frame, atKey+keyKind, int32(k), asm.Half)
-	p.onMap(asm.FnMapLookupElem, p.rules, atKey)
+// completeFlowKey emits code that writes the socket's cookie in front of stackPeer, which completes the key at stackFlow.
+func (p *programBuilder) completeFlowKey() {
+	p.callWithCtx(asm.FnGetSocketCookie)
+	p.emit(asm.StoreMem(stackReg, stackFlow, asm.R0, asm.DWord))
 }
 
-// findStart is findRule for the cgroup whose id is in R0.
-func (p *program) findStart() {
-	p.zero(frame, atKey)
-	p.add(asm.StoreMem(frame, atKey, asm.R0, asm.DWord))
+// findRule emits a lookup of the key at stackKey in the rules map. It leaves the rule in R0, or 0 if there is none.
+func (p *programBuilder) findRule(k ruleKind) {
+	p.storeConst(stackReg, stackKey+keyKind, int32(k), asm.Half)
+	p.callMapHelper(asm.FnMapLookupElem, p.rules, stackKey)
+}
+
+// findCgroupRule emits a lookup of the rule for the cgroup whose id is in R0. It leaves the rule in R0, or 0.
+func (p *programBuilder) findCgroupRule() {
+	p.zeroKey(stackReg, stackKey)
+	p.emit(asm.StoreMem(stackReg, stackKey, asm.R0, asm.DWord))
 	p.findRule(kindStart)
 }
 
-// findPort goes to found, with the rule in R0, if the local port in R2 has one.
-func (p *program) findPort(found string) {
-	p.zero(frame, atKey)
-	p.add(asm.StoreMem(frame, atKey+keyPort, asm.R2, asm.Half))
-	for _, k := range []kind{kindPort, kindStartPort} {
+// findPort emits a lookup of the local port in R2. If the port has a rule, the code jumps to found with the rule in R0.
+func (p *programBuilder) findPort(found string) {
+	p.zeroKey(stackReg, stackKey)
+	p.emit(asm.StoreMem(stackReg, stackKey+keyPort, asm.R2, asm.Half))
+	for _, k := range []ruleKind{kindPort, kindStartPort} {
 		p.findRule(k)
-		p.add(asm.JNE.Imm(asm.R0, 0, found))
+		p.emit(asm.JNE.Imm(asm.R0, 0, found))
 	}
 }
 
-// findNote leaves the note of the socket in R2 in R0, or goes to missing.
-func (p *program) findNote(flags int32, missing string) {
-	p.add(asm.LoadMapPtr(asm.R1, p.notes.FD()), asm.Mov.Imm(asm.R3, 0), asm.Mov.Imm(asm.R4, flags), asm.FnSkStorageGet.Call(),
+// findNote emits a lookup of the per-socket storage of the socket in R2. It leaves a pointer in R0, or jumps to missing.
+func (p *programBuilder) findNote(flags int32, missing string) {
+	p.emit(asm.LoadMapPtr(asm.R1, p.notes.FD()), asm.Mov.Imm(asm.R3, 0), asm.Mov.Imm(asm.R4, flags), asm.FnSkStorageGet.Call(),
 		asm.JEq.Imm(asm.R0, 0, missing))
 }
 
-// mapIP4 writes an endpoint with an IPv4 address and port 0 to the stack.
-func (p *program) mapIP4(at int16, from asm.Register, offset int16) {
-	p.zero(frame, at)
-	p.set(frame, at+keyIP4-4, mappedPrefix, asm.Word)
-	p.move(frame, at+keyIP4, from, offset, asm.Word)
+// storeMappedIPv4 emits code that writes an endpoint to the stack, with an IPv4-mapped address and port 0.
+func (p *programBuilder) storeMappedIPv4(at int16, from asm.Register, offset int16) {
+	p.zeroKey(stackReg, at)
+	p.storeConst(stackReg, at+keyIP4-4, ipv4MappedPrefix, asm.Word)
+	p.copyField(stackReg, at+keyIP4, from, offset, asm.Word)
 }

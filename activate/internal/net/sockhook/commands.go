@@ -5,13 +5,13 @@ import (
 	"github.com/cilium/ebpf/asm"
 )
 
-// StampAll makes all local packets from a control group count as a system's, until the group is removed. It is for groups outside
-// the keeper's, and needs no keeper: the program has no map, and redirects nothing.
+// StampAll tags all loopback packets from a control group as belonging to system, until the group is removed. It is for groups outside the keeper's,
+// and needs no keeper: the BPF program uses no map, and redirects nothing.
 func StampAll(group, system string) error {
-	own := stamps{}.of(system)
-	stampAsOwn := func(p *program) {
-		p.jump(ctx, packetDevice, asm.Word, asm.JNE, loopbackDevice, pass)
-		p.set(ctx, packetPriority, int32(own), asm.Word)
+	own := stampTable{}.stampFor(system)
+	stampAsOwn := func(p *programBuilder) {
+		p.jumpIf(ctxReg, packetDevice, asm.Word, asm.JNE, loopbackDevice, labelPass)
+		p.storeConst(ctxReg, packetPriority, int32(own), asm.Word)
 	}
-	return new(kernel).attach([]string{group}, hook{ebpf.CGroupSKB, ebpf.AttachCGroupInetEgress, stampAsOwn})
+	return new(bpfState).attach([]string{group}, bpfHook{ebpf.CGroupSKB, ebpf.AttachCGroupInetEgress, stampAsOwn})
 }

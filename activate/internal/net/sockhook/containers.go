@@ -11,51 +11,51 @@ import (
 	"github.com/isonomia-mesh/isonomia/internal/net/routing"
 )
 
-// The keeper makes the connections of containers, so it applies the rules to them itself.
+// The keeper opens the connections of containers, so it applies the rules to them in Go, instead of through the BPF hooks.
 
-// ExemptMark is the mark of the keeper's listeners in other network namespaces, which the filter leaves alone.
+// ExemptMark is the SO_MARK of the keeper's listeners in other network namespaces. The packet filter ignores sockets with this mark.
 const ExemptMark = 0x69736f6e
 
-// containerNameServer is where a container's questions for nameServer arrive.
-var containerNameServer = netip.AddrPortFrom(routing.GatewayAddress, nameServer.Port())
+// containerNameServer is the address to which a container's DNS queries for dockerNameServer are redirected.
+var containerNameServer = netip.AddrPortFrom(routing.GatewayAddress, dockerNameServer.Port())
 
-// Way says how to make a connection for a container.
+// Way tells a container's gateway how to open a connection.
 type Way struct {
-	Instances  []string // containers on this node to try first
+	Instances  []string // keys of the containers on this node to try before To
 	To         netip.AddrPort
-	Redirected bool // a rule has chosen To
-	Front      bool // To is the proxy's
-	Priority   int  // for the socket: the system's stamp
+	Redirected bool // a rule has changed the destination to To
+	Front      bool // To is a listener of the proxy
+	Priority   int  // the SO_PRIORITY for the socket, which identifies the container's system
 }
 
-// Route does for a container what the hooks do for a process. caller is its full name.
+// Route applies the rules to a container's connection, as the BPF hooks do for a process. caller is the full name of the container's service.
 func (h *Hooks) Route(system, caller string, asked netip.AddrPort) (w Way, allowed bool) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
-	own := h.stamps.of(system)
+	own := h.stamps.stampFor(system)
 	w = Way{To: asked, Priority: int(own)}
 	for _, at := range []netip.AddrPort{asked, netip.AddrPortFrom(asked.Addr(), 0)} {
-		for _, by := range []stamp{own, 0} {
-			k := destination(at)
+		for _, by := range []systemStamp{own, 0} {
+			k := destinationKey(at)
 			k.Stamp = by
 			if v, found := h.written[k]; found {
 				w.Instances, w.To = h.containers[at].Instances, v.apply(system, asked)
 				w.Redirected = w.To != asked
-				w.Front = w.To.Addr().IsLoopback() && h.written[key{Kind: kindPort, Port: v.Port}].Action == byFront
-				return w, v.Action != deny && !slices.Contains(h.containers[at].Apart, caller)
+				w.Front = w.To.Addr().IsLoopback() && h.written[ruleKey{Kind: kindPort, Port: v.Port}].Action == actionCheckProxyRules
+				return w, v.Action != actionDeny && !slices.Contains(h.containers[at].Apart, caller)
 			}
 		}
 	}
 	return w, !slices.Contains(h.internal, caller) && !slices.Contains(h.containers[asked].Apart, caller)
 }
 
-// apply is what rewrite does in the kernel.
-func (v value) apply(system string, asked netip.AddrPort) netip.AddrPort {
+// apply returns the destination to which the rule redirects asked. It mirrors the BPF code of rewriteDestination.
+func (v ruleValue) apply(system string, asked netip.AddrPort) netip.AddrPort {
 	switch v.Action {
-	case redirect, refuseTCP: // the proxy refuses, too
-	case resolve:
+	case actionRedirect, actionRefuseTCP: // for actionRefuseTCP, the proxy refuses the connection itself
+	case actionRedirectDNS:
 		v.Addr = routing.ResolverAddress(system).As4()
-	case toSlot:
+	case actionRedirectToSlot:
 		binary.BigEndian.PutUint16(v.Addr[2:], asked.Port())
 	default:
 		return asked
@@ -63,14 +63,14 @@ func (v value) apply(system string, asked netip.AddrPort) netip.AddrPort {
 	return netip.AddrPortFrom(netip.AddrFrom4(v.Addr), binary.BigEndian.Uint16(v.Port[:]))
 }
 
-// forContainers returns the redirects and closed ports that say more than their rules.
-func (t Table) forContainers() map[netip.AddrPort]routing.Redirect {
+// containerRedirects returns the redirects and closed ports with details that apply only to containers, which the kernel's rules cannot express.
+func (t Table) containerRedirects() map[netip.AddrPort]routing.Redirect {
 	all := map[netip.AddrPort]routing.Redirect{}
 	for _, c := range t.Closed {
 		if len(c.Apart) == 0 {
 			continue
 		}
-		hosts := t.Hosts[t.Node] // for a host that is a name
+		hosts := t.Hosts[t.Node] // used if c.Host is a DNS name and not an IP address
 		if host, err := netip.ParseAddr(c.Host); err == nil {
 			hosts = []netip.Addr{host}
 		}
@@ -86,26 +86,26 @@ func (t Table) forContainers() map[netip.AddrPort]routing.Redirect {
 	return all
 }
 
-// GiveNameServer leads 127.0.0.11:53 to the gateway for a container's control group. A socket there would keep the container from
+// GiveNameServer redirects 127.0.0.11:53 to the gateway, for a container's control group. A real socket at that address would keep the container from
 // binding port 53 itself.
 func GiveNameServer(group string) error {
-	out, back := [2]netip.AddrPort{nameServer, containerNameServer}, [2]netip.AddrPort{containerNameServer, nameServer}
-	return new(kernel).attach([]string{group},
-		ip4.swap(ebpf.AttachCGroupInet4Connect, out), ip6.swap(ebpf.AttachCGroupInet6Connect, out), ip4.swap(ebpf.AttachCGroupUDP4Sendmsg, out),
-		ip4.swap(ebpf.AttachCGroupUDP4Recvmsg, back), ip6.swap(ebpf.AttachCGroupUDP6Recvmsg, back),
-		ip4.swap(ebpf.AttachCgroupInet4GetPeername, back), ip6.swap(ebpf.AttachCgroupInet6GetPeername, back))
+	out, back := [2]netip.AddrPort{dockerNameServer, containerNameServer}, [2]netip.AddrPort{containerNameServer, dockerNameServer}
+	return new(bpfState).attach([]string{group},
+		ip4.addressSwapHook(ebpf.AttachCGroupInet4Connect, out), ip6.addressSwapHook(ebpf.AttachCGroupInet6Connect, out), ip4.addressSwapHook(ebpf.AttachCGroupUDP4Sendmsg, out),
+		ip4.addressSwapHook(ebpf.AttachCGroupUDP4Recvmsg, back), ip6.addressSwapHook(ebpf.AttachCGroupUDP6Recvmsg, back),
+		ip4.addressSwapHook(ebpf.AttachCgroupInet4GetPeername, back), ip6.addressSwapHook(ebpf.AttachCgroupInet6GetPeername, back))
 }
 
-// swap returns a hook that replaces the first IPv4 address with the second, which has the same port.
-func (f family) swap(at ebpf.AttachType, addresses [2]netip.AddrPort) hook {
+// addressSwapHook returns a hook that replaces the first IPv4 address with the second. Both must have the same port.
+func (f ipFamily) addressSwapHook(at ebpf.AttachType, addresses [2]netip.AddrPort) bpfHook {
 	word := func(a netip.AddrPort) int32 { return int32(binary.NativeEndian.Uint32(a.Addr().AsSlice())) }
 	port := portBytes(addresses[0].Port())
-	return hook{ebpf.CGroupSockAddr, at, func(p *program) {
-		f.read(p, atPeer)
-		p.jump(frame, atPeer+keyPort, asm.Half, asm.JNE, int32(binary.NativeEndian.Uint16(port[:])), pass)
-		p.jump(frame, atPeer+keyIP4-4, asm.Word, asm.JNE, mappedPrefix, pass)
-		p.jump(frame, atPeer+keyIP4, asm.Word, asm.JNE, word(addresses[0]), pass)
-		p.set(frame, atPeer+keyIP4, word(addresses[1]), asm.Word)
-		f.write(p, frame, atPeer)
+	return bpfHook{ebpf.CGroupSockAddr, at, func(p *programBuilder) {
+		f.readAddress(p, stackPeer)
+		p.jumpIf(stackReg, stackPeer+keyPort, asm.Half, asm.JNE, int32(binary.NativeEndian.Uint16(port[:])), labelPass)
+		p.jumpIf(stackReg, stackPeer+keyIP4-4, asm.Word, asm.JNE, ipv4MappedPrefix, labelPass)
+		p.jumpIf(stackReg, stackPeer+keyIP4, asm.Word, asm.JNE, word(addresses[0]), labelPass)
+		p.storeConst(stackReg, stackPeer+keyIP4, word(addresses[1]), asm.Word)
+		f.writeAddress(p, stackReg, stackPeer)
 	}}
 }

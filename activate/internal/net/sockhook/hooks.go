@@ -1,5 +1,5 @@
-// Package sockhook has the kernel redirect the connections of services, and keep strangers from closed ports. It attaches BPF
-// programs to the keeper's control group.
+// Package sockhook makes the kernel redirect the connections of services, and block unauthorised access to closed ports. It attaches BPF programs to
+// the control group of the keeper (process supervisor).
 package sockhook
 
 import (
@@ -19,43 +19,43 @@ import (
 	"github.com/isonomia-mesh/isonomia/internal/net/routing"
 )
 
-// maxTableRules leaves the rest of maxRules to the starts.
+// maxTableRules limits the rules of a Table, and leaves the rest of maxRules for the rules of running processes.
 const maxTableRules = 200_000
 
-// Hooks are the rules of one keeper. Nothing is loaded before a table or a start needs it. Safe for concurrent use.
+// Hooks manages the BPF programs and rules of one keeper. It loads nothing until a Table or Start needs it, and is safe for concurrent use.
 type Hooks struct {
 	groups     []string
 	resolvConf string
 
-	mu      sync.Mutex // guards what follows
-	kernel  *kernel    // nil: not loaded
+	mu      sync.Mutex // guards the fields below
+	kernel  *bpfState  // nil until the programs are loaded
 	hasIPv6 bool       // ip6Hook is attached
-	stamps  stamps
-	written rules            // of the table
-	starts  map[uint64]rules // by the id of the cgroup
+	stamps  stampTable
+	written ruleSet            // the Table's rules that are currently in the kernel
+	starts  map[uint64]ruleSet // the rules of each Start, by cgroup id
 
-	containers     map[netip.AddrPort]routing.Redirect // see Table.forContainers
-	internal       []string                            // as in Table
-	closeNodePorts bool                                // as in Table
+	containers     map[netip.AddrPort]routing.Redirect // see Table.containerRedirects
+	internal       []string                            // see Table.Internal
+	closeNodePorts bool                                // see Table.CloseNodePorts
 	presences      map[netip.Addr]routing.Presence     // see Table.presencesByAddress
 }
 
-// New returns the hooks for the directories of cgroup v2 that contain the keeper and all its starts.
+// New returns the Hooks for the given cgroup v2 directories, which must contain the keeper and all processes that it starts.
 func New(groups ...string) *Hooks {
-	return &Hooks{groups: groups, resolvConf: "/etc/resolv.conf", stamps: stamps{}, written: rules{}, starts: map[uint64]rules{}}
+	return &Hooks{groups: groups, resolvConf: "/etc/resolv.conf", stamps: stampTable{}, written: ruleSet{}, starts: map[uint64]ruleSet{}}
 }
 
-// load is called with mu held.
+// load creates the BPF maps, or adopts the inherited ones, and attaches the programs, unless that is done already. The caller must hold h.mu.
 func (h *Hooks) load(inherited map[string]int) error {
 	if h.kernel != nil {
 		return nil
 	}
-	k, err := openKernel(maxRules, inherited)
+	k, err := openMaps(maxRules, inherited)
 	if err != nil {
 		return err
 	}
 	for _, own := range h.starts {
-		err = cmp.Or(err, k.put(own))
+		err = cmp.Or(err, k.putRules(own))
 	}
 	if err == nil {
 		err = k.attach([]string{filepath.Join(h.groups[0], proxyGroup)}, proxyHook)
@@ -71,7 +71,7 @@ func (h *Hooks) load(inherited map[string]int) error {
 	return nil
 }
 
-func (k *kernel) put(all rules) error {
+func (k *bpfState) putRules(all ruleSet) error {
 	for at, v := range all {
 		if err := k.rules.Put(&at, &v); err != nil {
 			return fmt.Errorf("add a port rule to the kernel's BPF map: %w", err)
@@ -80,25 +80,25 @@ func (k *kernel) put(all rules) error {
 	return nil
 }
 
-func (k *kernel) remove(at key) error {
+func (k *bpfState) deleteRule(at ruleKey) error {
 	if err := k.rules.Delete(&at); err != nil && !errors.Is(err, ebpf.ErrKeyNotExist) {
 		return fmt.Errorf("remove a port rule from the kernel's BPF map: %w", err)
 	}
 	return nil
 }
 
-// Set replaces the table, which must be valid. What both tables allow or forbid stays so all the while.
+// Set replaces the table, which must be valid. Whatever both the old and the new table allow or forbid stays so during the change.
 func (h *Hooks) Set(t Table) error {
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	want := t.rules(h.stamps)
 	if h.machineHasNameServer() {
-		delete(want, destination(nameServer))
+		delete(want, destinationKey(dockerNameServer))
 	}
 	if len(want) > maxTableRules {
 		return fmt.Errorf("the services' ports need %d rules in the kernel, and the limit is %d", len(want), maxTableRules)
 	}
-	h.containers, h.internal, h.closeNodePorts = t.forContainers(), t.Internal, t.CloseNodePorts
+	h.containers, h.internal, h.closeNodePorts = t.containerRedirects(), t.Internal, t.CloseNodePorts
 	h.presences = t.presencesByAddress()
 	if len(want) == 0 && h.kernel == nil {
 		return nil
@@ -112,21 +112,21 @@ func (h *Hooks) Set(t Table) error {
 		}
 		h.hasIPv6 = true
 	}
-	return h.write(want)
+	return h.syncTableRules(want)
 }
 
-// write changes the table's rules in the kernel. Called with mu held.
-func (h *Hooks) write(want rules) error {
-	var changed []key
+// syncTableRules updates the table's rules in the kernel to match want. The caller must hold h.mu.
+func (h *Hooks) syncTableRules(want ruleSet) error {
+	var changed []ruleKey
 	for at, v := range want {
 		if h.written[at] != v {
 			changed = append(changed, at)
 		}
 	}
-	// A port is ready before connections are led there, and an exception comes before its rule.
-	slices.SortFunc(changed, func(a, b key) int { return cmp.Or(cmp.Compare(a.Kind, b.Kind), cmp.Compare(b.Stamp, a.Stamp)) })
+	// Write a port's rules before the redirects that lead there, and a system's exception before the general rule.
+	slices.SortFunc(changed, func(a, b ruleKey) int { return cmp.Or(cmp.Compare(a.Kind, b.Kind), cmp.Compare(b.Stamp, a.Stamp)) })
 	for _, at := range changed {
-		if err := h.kernel.put(rules{at: want[at]}); err != nil {
+		if err := h.kernel.putRules(ruleSet{at: want[at]}); err != nil {
 			return err
 		}
 		h.written[at] = want[at]
@@ -135,7 +135,7 @@ func (h *Hooks) write(want rules) error {
 		if _, stays := want[at]; stays {
 			continue
 		}
-		if err := h.kernel.remove(at); err != nil {
+		if err := h.kernel.deleteRule(at); err != nil {
 			return err
 		}
 		delete(h.written, at)
@@ -143,32 +143,32 @@ func (h *Hooks) write(want rules) error {
 	return nil
 }
 
-// machineHasNameServer reports whether the machine itself resolves names at nameServer, as a Docker container does.
+// machineHasNameServer reports whether the machine itself uses 127.0.0.11 as its name server, as it does inside a Docker container.
 func (h *Hooks) machineHasNameServer() bool {
-	text, _ := os.ReadFile(h.resolvConf) // without the file, programs ask 127.0.0.1
+	text, _ := os.ReadFile(h.resolvConf) // without the file, programs use 127.0.0.1
 	for line := range strings.Lines(string(text)) {
-		if f := strings.Fields(line); len(f) > 1 && f[0] == "nameserver" && f[1] == nameServer.Addr().String() {
+		if f := strings.Fields(line); len(f) > 1 && f[0] == "nameserver" && f[1] == dockerNameServer.Addr().String() {
 			return true
 		}
 	}
 	return false
 }
 
-// Add applies the rules to the control group with that id. Call it before the group has a process, and call Remove even if it fails.
+// Add applies the rules of st to the control group with the given id. Call it before the group has a process, and call Remove even if Add fails.
 func (h *Hooks) Add(group uint64, st Start) error {
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	h.starts[group] = st.rules(group, h.stamps)
 	switch {
 	case h.kernel != nil:
-		return h.kernel.put(h.starts[group])
-	case st.closes():
+		return h.kernel.putRules(h.starts[group])
+	case st.closesAnyPort():
 		return h.load(nil)
 	}
 	return nil
 }
 
-// Remove forgets a control group whose processes have ended.
+// Remove deletes the rules of a control group whose processes have ended.
 func (h *Hooks) Remove(group uint64) (err error) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
@@ -177,32 +177,32 @@ func (h *Hooks) Remove(group uint64) (err error) {
 		return nil
 	}
 	for at := range own {
-		err = errors.Join(err, h.release(at))
+		err = errors.Join(err, h.releaseRule(at))
 	}
 	return err
 }
 
-// release removes a start's rule, unless another start has the port too. Called with mu held.
-func (h *Hooks) release(at key) error {
+// releaseRule removes a Start's rule from the kernel, unless another Start has a rule for the same port. The caller must hold h.mu.
+func (h *Hooks) releaseRule(at ruleKey) error {
 	for _, other := range h.starts {
 		if v, shared := other[at]; shared {
-			return h.kernel.put(rules{at: v})
+			return h.kernel.putRules(ruleSet{at: v})
 		}
 	}
-	return h.kernel.remove(at)
+	return h.kernel.deleteRule(at)
 }
 
-// Kept is what the keeper's next program needs to take the hooks over.
+// Kept is the state of the Hooks that is handed to the keeper's new binary in an in-place upgrade.
 type Kept struct {
-	Maps           map[string]int                      `json:"maps,omitempty"` // descriptors
-	Stamps         stamps                              `json:"stamps,omitempty"`
+	Maps           map[string]int                      `json:"maps,omitempty"` // file descriptors of the BPF maps, by name
+	Stamps         stampTable                          `json:"stamps,omitempty"`
 	Containers     map[netip.AddrPort]routing.Redirect `json:"containers,omitempty"`
 	Internal       []string                            `json:"internal,omitempty"`
 	CloseNodePorts bool                                `json:"close_node_ports,omitempty"`
 	Presences      map[netip.Addr]routing.Presence     `json:"presences,omitempty"`
 }
 
-// Keep describes the hooks. inherit duplicates a descriptor so that it survives an exec.
+// Keep describes the hooks, for Adopt. inherit duplicates a descriptor so that it survives an exec.
 func (h *Hooks) Keep(inherit func(fd int) (int, error)) (kept Kept, err error) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
@@ -219,7 +219,8 @@ func (h *Hooks) Keep(inherit func(fd int) (int, error)) (kept Kept, err error) {
 	return kept, nil
 }
 
-// Adopt takes over the maps, and replaces the programs with this release's. The caller then adds the running starts again.
+// Adopt takes over the BPF maps after an exec, and replaces the programs with this release's. The caller must then Add the running control groups
+// again.
 func (h *Hooks) Adopt(kept Kept) error {
 	if len(kept.Maps) == 0 {
 		return nil
@@ -232,8 +233,8 @@ func (h *Hooks) Adopt(kept Kept) error {
 	if err := h.load(kept.Maps); err != nil {
 		return err
 	}
-	var at key
-	var v value
+	var at ruleKey
+	var v ruleValue
 	entries := h.kernel.rules.Iterate()
 	for entries.Next(&at, &v) {
 		if at.Kind != kindStart && at.Kind != kindStartPort {

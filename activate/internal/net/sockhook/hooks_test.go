@@ -125,18 +125,18 @@ func TestNameServer(t *testing.T) {
 	l := shopLab(t)
 	for _, system := range []string{"shop", "other"} {
 		dns := l.as(keeper).serve(routing.ResolverAddress(system).String() + ":7053")
-		l.as(system).reaches(dns, true, nameServer.String())
-		c, err := l.dial("udp", nameServer.String(), patience)
+		l.as(system).reaches(dns, true, dockerNameServer.String())
+		c, err := l.dial("udp", dockerNameServer.String(), patience)
 		l.must(err)
-		if source := l.send(dns.udp, c.LocalAddr().String(), c.(*net.UDPConn), true); source != nameServer.String() {
+		if source := l.send(dns.udp, c.LocalAddr().String(), c.(*net.UDPConn), true); source != dockerNameServer.String() {
 			t.Errorf("the answer comes from %s", source)
 		}
 	}
 	exposed := l.as(keeper).serve("10.9.0.1:7053")
 	l.as(stranger).reaches(exposed, false, "10.9.0.1:7053")
-	docker := l.as(machine).serve(nameServer.String())
+	docker := l.as(machine).serve(dockerNameServer.String())
 	l.must(os.WriteFile(l.resolvConf, []byte("nameserver 127.0.0.11\n"), 0o600), l.Set(shopTable()))
-	l.as("shop").reaches(docker, true, nameServer.String())
+	l.as("shop").reaches(docker, true, dockerNameServer.String())
 }
 
 func TestClosedPorts(t *testing.T) {
@@ -214,7 +214,7 @@ func TestBesideFixedPorts(t *testing.T) {
 		}
 	}
 	l.reaches(front, true, remoteName)
-	l.reaches(dns, true, nameServer.String())
+	l.reaches(dns, true, dockerNameServer.String())
 }
 
 func TestRulesOutliveTheProgram(t *testing.T) {
@@ -248,10 +248,10 @@ func TestTry(t *testing.T) {
 
 func TestSystemsWithOneHashGetTwoStamps(t *testing.T) {
 	const a, b = "plumless", "buckeroo"
-	if (stamps{}).of(a) != (stamps{}).of(b) {
+	if (stampTable{}).stampFor(a) != (stampTable{}).stampFor(b) {
 		t.Fatal("the names do not collide")
 	}
-	if s := (stamps{}); s.of(a) == s.of(b) {
+	if s := (stampTable{}); s.stampFor(a) == s.stampFor(b) {
 		t.Errorf("stamps: %v", s)
 	}
 }

@@ -11,13 +11,13 @@ import (
 	"github.com/isonomia-mesh/isonomia/internal/net/routing"
 )
 
-// The programs of this file show both ends of a connection between nodes the client's host, as a direct connection would.
+// The BPF programs in this file show both ends of a proxied connection the client node's IP address, as a direct connection would.
 
-// ownHost stands in a rule of kindHost for the tag of this node.
-const ownHost = 0
+// ownNodeTag stands for this node's tag in a rule of kindHost.
+const ownNodeTag = 0
 
-// addHosts adds one address of each family for each node. A value has room for one word of an address.
-func (t Table) addHosts(all rules) {
+// addHostRules adds rules with one IPv4 and one IPv6 address per node. An address takes four rules, because a value holds only one 32-bit word.
+func (t Table) addHostRules(all ruleSet) {
 	owners := map[uint32]int{}
 	for id := range t.Hosts {
 		owners[routing.NodeTag(id)]++
@@ -25,7 +25,7 @@ func (t Table) addHosts(all rules) {
 	for id, addresses := range t.Hosts {
 		tag := routing.NodeTag(id)
 		if id == t.Node {
-			tag = ownHost
+			tag = ownNodeTag
 		}
 		if owners[tag] > 1 {
 			continue
@@ -36,98 +36,100 @@ func (t Table) addHosts(all rules) {
 				f = ip4
 			}
 			for at := 0; at < net.IPv6len; at += 4 {
-				all[key{Kind: kindHost, Stamp: stamp(tag), Port: [2]byte{byte(f), byte(at)}}] = value{Action: allow, Addr: [4]byte(bytes[at:])}
+				all[ruleKey{Kind: kindHost, Stamp: systemStamp(tag), Port: [2]byte{byte(f), byte(at)}}] = ruleValue{Action: actionAllow, Addr: [4]byte(bytes[at:])}
 			}
 		}
 	}
 }
 
-// findHost replaces the address of atAsked with that of a node in the same family. It ends the program if there is none.
-func (p *program) findHost(tag asm.Register) {
-	p.zero(frame, atKey)
-	p.add(asm.StoreMem(frame, atKey+keyStamp, tag, asm.Word))
-	p.jump(frame, atAsked+keyIP4-4, asm.Word, asm.JEq, mappedPrefix, "host")
-	p.set(frame, atKey+keyPort, int32(ip6), asm.Byte)
+// findHost emits code that replaces the address at stackAsked with the tagged node's address of the same family. The program ends if there is none.
+func (p *programBuilder) findHost(tag asm.Register) {
+	p.zeroKey(stackReg, stackKey)
+	p.emit(asm.StoreMem(stackReg, stackKey+keyStamp, tag, asm.Word))
+	p.jumpIf(stackReg, stackAsked+keyIP4-4, asm.Word, asm.JEq, ipv4MappedPrefix, "host")
+	p.storeConst(stackReg, stackKey+keyPort, int32(ip6), asm.Byte)
 	p.label("host")
 	for at := int16(0); at < net.IPv6len; at += 4 {
-		p.set(frame, atKey+keyPort+1, int32(at), asm.Byte)
+		p.storeConst(stackReg, stackKey+keyPort+1, int32(at), asm.Byte)
 		p.findRule(kindHost)
-		p.add(asm.JEq.Imm(asm.R0, 0, pass))
-		p.move(frame, atAsked+at, asm.R0, 0, asm.Word)
+		p.emit(asm.JEq.Imm(asm.R0, 0, labelPass))
+		p.copyField(stackReg, stackAsked+at, asm.R0, 0, asm.Word)
 	}
 }
 
-// noteTag notes the routing.NodeTag that the proxy asks for. The kernel itself refuses it so high a priority.
-func noteTag(p *program) {
+// recordNodeTag is the BPF program that stores the routing.NodeTag that the proxy sets as SO_PRIORITY. The kernel would refuse the unprivileged proxy
+// such a high priority.
+func recordNodeTag(p *programBuilder) {
 	const tag = asm.R7
 	p.readOption(unix.SOL_SOCKET, unix.SO_PRIORITY, tag)
-	p.add(asm.JLT.Imm(tag, routing.NodeTagBit, pass), asm.JGE.Imm(tag, stampBit, pass),
-		asm.FnGetCurrentUidGid.Call(), asm.JNE.Imm32(asm.R0, handoff.UID, pass), asm.LoadMem(asm.R2, ctx, optSocket, asm.DWord))
-	p.findNote(unix.BPF_SK_STORAGE_GET_F_CREATE, pass)
-	p.add(asm.StoreMem(asm.R0, noteStamp, tag, asm.Word))
+	p.emit(asm.JLT.Imm(tag, routing.NodeTagBit, labelPass), asm.JGE.Imm(tag, stampBit, labelPass),
+		asm.FnGetCurrentUidGid.Call(), asm.JNE.Imm32(asm.R0, handoff.UID, labelPass), asm.LoadMem(asm.R2, ctxReg, optSocket, asm.DWord))
+	p.findNote(unix.BPF_SK_STORAGE_GET_F_CREATE, labelPass)
+	p.emit(asm.StoreMem(asm.R0, noteStamp, tag, asm.Word))
 }
 
-// peerName runs in getpeername(2) and accept(2). It notes what it shows, because the other end may be closed first.
-func (f family) peerName(p *program) {
+// getPeerName is the BPF program for getpeername(2) and accept(2). It stores the address that it shows, because the other end may be closed before
+// the next call.
+func (f ipFamily) getPeerName(p *programBuilder) {
 	const otherEnd, tag = asm.R7, asm.R8
-	f.restoreOr(p, "accepted")
-	p.add(asm.Ja.Label(pass))
+	f.restoreAskedAddressOr(p, "accepted")
+	p.emit(asm.Ja.Label(labelPass))
 	p.label("accepted")
-	f.read(p, atPeer)
+	f.readAddress(p, stackPeer)
 	f.findOtherEnd(p)
-	p.add(asm.Mov.Reg(otherEnd, asm.R0), asm.LoadMem(tag, otherEnd, sockPriority, asm.Word), asm.Mov.Reg(asm.R2, otherEnd))
+	p.emit(asm.Mov.Reg(otherEnd, asm.R0), asm.LoadMem(tag, otherEnd, sockPriority, asm.Word), asm.Mov.Reg(asm.R2, otherEnd))
 	p.findNote(0, "tagged")
-	p.add(asm.LoadMem(tag, asm.R0, noteStamp, asm.Word),
-		asm.Mov.Reg(asm.R1, otherEnd).WithSymbol("tagged"), asm.FnSkRelease.Call(), asm.JLT.Imm(tag, routing.NodeTagBit, pass))
-	f.read(p, atAsked)
+	p.emit(asm.LoadMem(tag, asm.R0, noteStamp, asm.Word),
+		asm.Mov.Reg(asm.R1, otherEnd).WithSymbol("tagged"), asm.FnSkRelease.Call(), asm.JLT.Imm(tag, routing.NodeTagBit, labelPass))
+	f.readAddress(p, stackAsked)
 	p.findHost(tag)
-	f.write(p, frame, atAsked)
-	p.add(asm.LoadMem(asm.R2, ctx, addrSocket, asm.DWord))
-	p.findNote(unix.BPF_SK_STORAGE_GET_F_CREATE, pass)
-	p.moveWords(asm.R0, notePeer, frame, atPeer, keySize)
-	p.moveWords(asm.R0, noteAsked, frame, atAsked, keySize)
+	f.writeAddress(p, stackReg, stackAsked)
+	p.emit(asm.LoadMem(asm.R2, ctxReg, addrSocket, asm.DWord))
+	p.findNote(unix.BPF_SK_STORAGE_GET_F_CREATE, labelPass)
+	p.copyWords(asm.R0, notePeer, stackReg, stackPeer, keySize)
+	p.copyWords(asm.R0, noteAsked, stackReg, stackAsked, keySize)
 }
 
-// findOtherEnd leaves the socket at atPeer in R0, to be released. It ends the program unless both ends of the TCP connection
-// have the same address, as those of the proxy do.
-func (f family) findOtherEnd(p *program) {
+// findOtherEnd emits a lookup of the local socket at stackPeer, which is left in R0 and must be released. The program ends unless both ends of the
+// TCP connection have the same IP address, as the proxy's connections do.
+func (f ipFamily) findOtherEnd(p *programBuilder) {
 	const own, ownNamespace = asm.R2, -1
-	tuple := func(inSocket, inPeer, bytes int16) { // a struct bpf_sock_tuple in atHeader, and its size in R3
+	tuple := func(inSocket, inPeer, bytes int16) { // builds a struct bpf_sock_tuple at stackHeader, and puts its size in R3
 		for i := int16(0); i < bytes; i += 4 {
-			p.add(asm.LoadMem(asm.R1, own, inSocket+i, asm.Word), asm.LoadMem(asm.R3, frame, atPeer+inPeer+i, asm.Word), asm.JNE.Reg(asm.R1, asm.R3, pass),
-				asm.StoreMem(frame, atHeader+i, asm.R1, asm.Word), asm.StoreMem(frame, atHeader+bytes+i, asm.R1, asm.Word))
+			p.emit(asm.LoadMem(asm.R1, own, inSocket+i, asm.Word), asm.LoadMem(asm.R3, stackReg, stackPeer+inPeer+i, asm.Word), asm.JNE.Reg(asm.R1, asm.R3, labelPass),
+				asm.StoreMem(stackReg, stackHeader+i, asm.R1, asm.Word), asm.StoreMem(stackReg, stackHeader+bytes+i, asm.R1, asm.Word))
 		}
-		p.add(asm.LoadMem(asm.R1, own, sockPort, asm.Word), asm.HostTo(asm.BE, asm.R1, asm.Half), asm.StoreMem(frame, atHeader+2*bytes, asm.R1, asm.Half))
-		p.move(frame, atHeader+2*bytes+2, frame, atPeer+keyPort, asm.Half)
-		p.add(asm.Mov.Imm(asm.R3, int32(2*bytes+4)))
+		p.emit(asm.LoadMem(asm.R1, own, sockPort, asm.Word), asm.HostTo(asm.BE, asm.R1, asm.Half), asm.StoreMem(stackReg, stackHeader+2*bytes, asm.R1, asm.Half))
+		p.copyField(stackReg, stackHeader+2*bytes+2, stackReg, stackPeer+keyPort, asm.Half)
+		p.emit(asm.Mov.Imm(asm.R3, int32(2*bytes+4)))
 	}
-	p.add(asm.LoadMem(own, ctx, addrSocket, asm.DWord))
-	p.jump(own, sockType, asm.Word, asm.JNE, unix.SOCK_STREAM, pass)
+	p.emit(asm.LoadMem(own, ctxReg, addrSocket, asm.DWord))
+	p.jumpIf(own, sockType, asm.Word, asm.JNE, unix.SOCK_STREAM, labelPass)
 	if f == ip6 {
-		p.jump(frame, atPeer+keyIP4-4, asm.Word, asm.JEq, mappedPrefix, "IPv4")
+		p.jumpIf(stackReg, stackPeer+keyIP4-4, asm.Word, asm.JEq, ipv4MappedPrefix, "IPv4")
 		tuple(sockIP6, 0, net.IPv6len)
-		p.add(asm.Ja.Label("tuple"))
+		p.emit(asm.Ja.Label("tuple"))
 	}
 	p.label("IPv4")
 	tuple(sockIP4, keyIP4, net.IPv4len)
-	p.add(asm.Mov.Reg(asm.R2, frame).WithSymbol("tuple"), asm.Add.Imm(asm.R2, atHeader), asm.Mov.Imm(asm.R4, ownNamespace), asm.Mov.Imm(asm.R5, 0))
-	p.ask(asm.FnSkLookupTcp)
-	p.add(asm.JEq.Imm(asm.R0, 0, pass))
+	p.emit(asm.Mov.Reg(asm.R2, stackReg).WithSymbol("tuple"), asm.Add.Imm(asm.R2, stackHeader), asm.Mov.Imm(asm.R4, ownNamespace), asm.Mov.Imm(asm.R5, 0))
+	p.callWithCtx(asm.FnSkLookupTcp)
+	p.emit(asm.JEq.Imm(asm.R0, 0, labelPass))
 }
 
-// ownName has getsockname(2) show the node's host instead of the loopback address, for a socket that was led to the front.
-// Programs such as Redis Sentinel announce that address to their peers.
-func (f family) ownName(p *program) {
+// getSockName is the BPF program that makes getsockname(2) show the node's IP address instead of loopback, for a socket that was redirected to the
+// proxy. Programs such as Redis Sentinel announce that address to their peers.
+func (f ipFamily) getSockName(p *programBuilder) {
 	const tag = asm.R7
-	p.add(asm.LoadMem(asm.R2, ctx, addrSocket, asm.DWord))
-	p.jump(asm.R2, sockIP4, asm.Byte, asm.JNE, unix.IN_LOOPBACKNET, pass)
-	p.findNote(0, pass)
-	p.jump(asm.R0, notePeer+keyIP4-4, asm.Word, asm.JNE, mappedPrefix, pass)
-	p.jump(asm.R0, notePeer+keyIP4, asm.Byte, asm.JNE, unix.IN_LOOPBACKNET, pass)
-	p.jump(asm.R0, notePeer+keyIP4+1, asm.Byte, asm.JLT, int32(routing.RouteID(0).Front().As4()[1]), pass)
-	f.read(p, atAsked)
-	p.moveWords(frame, atAsked, asm.R0, noteAsked, net.IPv6len)
-	p.add(asm.Mov.Imm(tag, ownHost))
+	p.emit(asm.LoadMem(asm.R2, ctxReg, addrSocket, asm.DWord))
+	p.jumpIf(asm.R2, sockIP4, asm.Byte, asm.JNE, unix.IN_LOOPBACKNET, labelPass)
+	p.findNote(0, labelPass)
+	p.jumpIf(asm.R0, notePeer+keyIP4-4, asm.Word, asm.JNE, ipv4MappedPrefix, labelPass)
+	p.jumpIf(asm.R0, notePeer+keyIP4, asm.Byte, asm.JNE, unix.IN_LOOPBACKNET, labelPass)
+	p.jumpIf(asm.R0, notePeer+keyIP4+1, asm.Byte, asm.JLT, int32(routing.RouteID(0).Front().As4()[1]), labelPass)
+	f.readAddress(p, stackAsked)
+	p.copyWords(stackReg, stackAsked, asm.R0, noteAsked, net.IPv6len)
+	p.emit(asm.Mov.Imm(tag, ownNodeTag))
 	p.findHost(tag)
-	f.write(p, frame, atAsked)
+	f.writeAddress(p, stackReg, stackAsked)
 }

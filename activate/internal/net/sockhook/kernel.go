@@ -17,69 +17,69 @@ const (
 	programName = "isonomia_net"
 )
 
-// kernel is the BPF maps, and what the programs need to know of the machine.
-type kernel struct {
+// bpfState holds the BPF maps, and the facts about the machine that are compiled into the programs.
+type bpfState struct {
 	rules   *ebpf.Map
-	notes   *ebpf.Map // by socket
-	asked   *ebpf.Map // by redirected flow of datagrams: the endpoint that the program named
-	replies *ebpf.Map // by flow of a closed UDP socket: until when the peer may send, or peerBegan
+	notes   *ebpf.Map // per-socket storage
+	asked   *ebpf.Map // for each redirected UDP flow, the endpoint that the program asked for
+	replies *ebpf.Map // for each flow of a closed UDP socket, until when the peer may send, or flowStartedByPeer
 
 	namespace uint64 // the cookie of the keeper's network namespace
-	v6Only    bool   // the default of IPV6_V6ONLY
+	v6Only    bool   // the machine's default for IPV6_V6ONLY
 }
 
-type hook struct {
+type bpfHook struct {
 	typ   ebpf.ProgramType
 	at    ebpf.AttachType
-	write func(*program)
+	write func(*programBuilder)
 }
 
-// commonHooks are in an order in which a running service never sees half a redirect.
-var commonHooks = []hook{
+// commonHooks are attached in this order, so that a running service never sees a redirect without the hooks that hide it.
+var commonHooks = []bpfHook{
 	{ebpf.CGroupSKB, ebpf.AttachCGroupInetEgress, stampPacket},
-	{ebpf.CGroupSockAddr, ebpf.AttachCgroupInet4GetPeername, ip4.peerName},
-	{ebpf.CGroupSockAddr, ebpf.AttachCgroupInet6GetPeername, ip6.peerName},
-	{ebpf.CGroupSockAddr, ebpf.AttachCgroupInet4GetSockname, ip4.ownName},
-	{ebpf.CGroupSockAddr, ebpf.AttachCgroupInet6GetSockname, ip6.ownName},
-	{ebpf.CGroupSockAddr, ebpf.AttachCGroupUDP4Recvmsg, ip4.restore},
-	{ebpf.CGroupSockAddr, ebpf.AttachCGroupUDP6Recvmsg, ip6.restore},
+	{ebpf.CGroupSockAddr, ebpf.AttachCgroupInet4GetPeername, ip4.getPeerName},
+	{ebpf.CGroupSockAddr, ebpf.AttachCgroupInet6GetPeername, ip6.getPeerName},
+	{ebpf.CGroupSockAddr, ebpf.AttachCgroupInet4GetSockname, ip4.getSockName},
+	{ebpf.CGroupSockAddr, ebpf.AttachCgroupInet6GetSockname, ip6.getSockName},
+	{ebpf.CGroupSockAddr, ebpf.AttachCGroupUDP4Recvmsg, ip4.restoreAskedAddress},
+	{ebpf.CGroupSockAddr, ebpf.AttachCGroupUDP6Recvmsg, ip6.restoreAskedAddress},
 	{ebpf.CGroupSockAddr, ebpf.AttachCGroupInet4Connect, ip4.connect},
 	{ebpf.CGroupSockAddr, ebpf.AttachCGroupInet6Connect, ip6.connect},
-	{ebpf.CGroupSockAddr, ebpf.AttachCGroupUDP4Sendmsg, ip4.send},
-	{ebpf.CGroupSockAddr, ebpf.AttachCGroupUDP6Sendmsg, ip6.send},
-	{ebpf.CGroupSKB, ebpf.AttachCGroupInetIngress, filter},
+	{ebpf.CGroupSockAddr, ebpf.AttachCGroupUDP4Sendmsg, ip4.sendMsg},
+	{ebpf.CGroupSockAddr, ebpf.AttachCGroupUDP6Sendmsg, ip6.sendMsg},
+	{ebpf.CGroupSKB, ebpf.AttachCGroupInetIngress, filterIncomingPacket},
 }
 
-// ip6Hook slows every setsockopt, so it waits for the first redirect of an IPv6 address.
-var ip6Hook = hook{ebpf.CGroupSockopt, ebpf.AttachCGroupSetsockopt, watchV6Only}
+// ip6Hook slows down every setsockopt call, so it is attached only once an IPv6 address is redirected.
+var ip6Hook = bpfHook{ebpf.CGroupSockopt, ebpf.AttachCGroupSetsockopt, recordV6Only}
 
-// proxyHook is only on proxyGroup, where the keeper and its proxy run.
-var proxyHook = hook{ebpf.CGroupSockopt, ebpf.AttachCGroupSetsockopt, noteTag}
+// proxyHook is attached only to proxyGroup, in which the keeper and its proxy run.
+var proxyHook = bpfHook{ebpf.CGroupSockopt, ebpf.AttachCGroupSetsockopt, recordNodeTag}
 
-const proxyGroup = "keeper" // in the first of the groups
+const proxyGroup = "keeper" // a subdirectory of the first of Hooks.groups
 
-// Try returns why the hooks would not work. It attaches them to an empty control group, which the caller then removes.
+// Try returns an error if the hooks cannot work on this machine. It attaches them to an empty control group, which the caller must then remove.
 func Try(group *os.File) error {
-	k, err := openKernel(1, nil)
+	k, err := openMaps(1, nil)
 	if err != nil {
 		return err
 	}
 	defer k.close()
-	return k.attach([]string{group.Name()}, append([]hook{ip6Hook, proxyHook}, commonHooks...)...)
+	return k.attach([]string{group.Name()}, append([]bpfHook{ip6Hook, proxyHook}, commonHooks...)...)
 }
 
-// maps returns the maps by the names under which they are inherited. A map whose layout changes needs a new name.
-func (k *kernel) maps() map[string]**ebpf.Map {
+// maps returns the BPF maps by the names under which an upgraded keeper inherits them. A map whose layout changes needs a new name.
+func (k *bpfState) maps() map[string]**ebpf.Map {
 	return map[string]**ebpf.Map{"isonomia_rules": &k.rules, "isonomia_notes": &k.notes, "isonomia_named": &k.asked, "isonomia_reply": &k.replies}
 }
 
-// openKernel makes the maps that are not inherited, with at most that many entries each.
-func openKernel(entries uint32, inherited map[string]int) (_ *kernel, err error) {
-	k := &kernel{}
+// openMaps adopts the inherited BPF maps, and creates the others with at most the given number of entries.
+func openMaps(entries uint32, inherited map[string]int) (_ *bpfState, err error) {
+	k := &bpfState{}
 	if k.namespace, err = namespaceCookie(); err != nil {
 		return nil, fmt.Errorf("identify the network namespace, which needs Linux 5.14: %w", err)
 	}
-	setting, _ := os.ReadFile("/proc/sys/net/ipv6/bindv6only") // missing without IPv6
+	setting, _ := os.ReadFile("/proc/sys/net/ipv6/bindv6only") // the file is missing if the kernel has no IPv6
 	k.v6Only = bytes.HasPrefix(setting, []byte("1"))
 	word := &btf.Int{Name: "int", Size: 4, Encoding: btf.Signed}
 	specs := map[**ebpf.Map]ebpf.MapSpec{
@@ -113,19 +113,19 @@ func namespaceCookie() (uint64, error) {
 	return unix.GetsockoptUint64(fd, unix.SOL_SOCKET, unix.SO_NETNS_COOKIE)
 }
 
-func (k *kernel) close() {
+func (k *bpfState) close() {
 	for _, m := range k.maps() {
 		(*m).Close()
 	}
 }
 
-// attach attaches hooks to control groups, for as long as those exist. A BPF link would end with a killed keeper, and open the
-// ports of the processes that survive it.
-func (k *kernel) attach(groups []string, hooks ...hook) error {
+// attach attaches hooks to control groups, for as long as the groups exist. It uses no BPF link, which would end with a killed keeper and so open the
+// ports of the surviving processes.
+func (k *bpfState) attach(groups []string, hooks ...bpfHook) error {
 	for _, h := range hooks {
 		p, err := ebpf.NewProgram(&ebpf.ProgramSpec{Name: programName, Type: h.typ, AttachType: h.at, License: "GPL", Instructions: k.assemble(h.write)})
 		for i := 0; err == nil && i < len(groups); i++ {
-			err = replace(groups[i], h.at, p)
+			err = attachOrReplace(groups[i], h.at, p)
 		}
 		p.Close()
 		if err != nil {
@@ -135,8 +135,8 @@ func (k *kernel) attach(groups []string, hooks ...hook) error {
 	return nil
 }
 
-// replace attaches a program, in the place of an earlier keeper's if there is one.
-func replace(dir string, at ebpf.AttachType, p *ebpf.Program) error {
+// attachOrReplace attaches a BPF program to a control group, and atomically replaces an earlier keeper's program if there is one.
+func attachOrReplace(dir string, at ebpf.AttachType, p *ebpf.Program) error {
 	group, err := os.Open(dir)
 	if err != nil {
 		return err

@@ -11,23 +11,23 @@ import (
 	"github.com/isonomia-mesh/isonomia/internal/net/routing"
 )
 
-// No device has a virtual address. This file lets containers bind and ping one all the same.
+// No network interface has a virtual address. This file lets containers bind and ping such an address anyway.
 
-// LetBind lets the programs in a container's control group bind the virtual address of their service. They get the container's
-// own address instead, at which all connections to that service arrive.
+// LetBind lets the programs in a container's control group bind their service's virtual address. The kernel binds the container's own address
+// instead, at which all connections to that service arrive.
 func LetBind(group string, virtual netip.Addr) error {
-	return new(kernel).attach([]string{group}, ip4.bindInstead(ebpf.AttachCGroupInet4Bind, virtual), ip6.bindInstead(ebpf.AttachCGroupInet6Bind, virtual))
+	return new(bpfState).attach([]string{group}, ip4.bindRewriteHook(ebpf.AttachCGroupInet4Bind, virtual), ip6.bindRewriteHook(ebpf.AttachCGroupInet6Bind, virtual))
 }
 
-// bindInstead returns a hook that replaces a virtual address with routing.ContainerAddress, and keeps the port.
-func (f family) bindInstead(at ebpf.AttachType, virtual netip.Addr) hook {
+// bindRewriteHook returns a hook that replaces the virtual address with routing.ContainerAddress in bind(2), and keeps the port.
+func (f ipFamily) bindRewriteHook(at ebpf.AttachType, virtual netip.Addr) bpfHook {
 	word := func(a netip.Addr) int32 { return int32(binary.NativeEndian.Uint32(a.AsSlice())) }
-	return hook{ebpf.CGroupSockAddr, at, func(p *program) {
-		f.read(p, atPeer)
-		p.jump(frame, atPeer+keyIP4-4, asm.Word, asm.JNE, mappedPrefix, pass)
-		p.jump(frame, atPeer+keyIP4, asm.Word, asm.JNE, word(virtual), pass)
-		p.set(frame, atPeer+keyIP4, word(routing.ContainerAddress), asm.Word)
-		f.write(p, frame, atPeer)
+	return bpfHook{ebpf.CGroupSockAddr, at, func(p *programBuilder) {
+		f.readAddress(p, stackPeer)
+		p.jumpIf(stackReg, stackPeer+keyIP4-4, asm.Word, asm.JNE, ipv4MappedPrefix, labelPass)
+		p.jumpIf(stackReg, stackPeer+keyIP4, asm.Word, asm.JNE, word(virtual), labelPass)
+		p.storeConst(stackReg, stackPeer+keyIP4, word(routing.ContainerAddress), asm.Word)
+		f.writeAddress(p, stackReg, stackPeer)
 	}}
 }
 

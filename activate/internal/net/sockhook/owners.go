@@ -14,15 +14,16 @@ import (
 	"github.com/isonomia-mesh/isonomia/model/state"
 )
 
-// The functions of this file tell the sockets of services from those of the machine's own programs.
+// The functions in this file distinguish the sockets of services from those of the machine's own programs.
 
-// bandBits are the bits of a priority by which network devices choose a queue.
-const bandBits = 0xf
+// queuePriorityBits are the bits of a socket priority by which network devices choose a queue.
+const queuePriorityBits = 0xf
 
-// LastingPriority is the Priority for a socket whose packets leave the machine. Devices treat it like 0, and Sender still knows the system.
-func (w Way) LastingPriority() int { return w.Priority &^ bandBits }
+// LastingPriority returns the Priority for a socket whose packets leave the machine. Network devices treat it like 0, but Sender can still identify
+// the system.
+func (w Way) LastingPriority() int { return w.Priority &^ queuePriorityBits }
 
-// Sender says who has the socket on this machine from which a connection comes.
+// Sender finds the local socket from which a connection comes, and says which system owns it.
 func (h *Hooks) Sender(c routing.Connection) routing.Sender {
 	protocol := localsock.ProtocolOf(c.Datagrams)
 	if !c.Datagrams {
@@ -30,9 +31,9 @@ func (h *Hooks) Sender(c routing.Connection) routing.Sender {
 			return h.ownerOf(s)
 		}
 	}
-	// A UDP socket need not be connected, and a NAT may have changed the addresses.
+	// Search by port alone, because a UDP socket need not be connected, and a NAT may have changed the addresses.
 	candidates, err := localsock.AtPort(protocol, c.From.Port())
-	if errors.Is(err, localsock.ErrNotFound) { // without sock_diag, the machine's own programs would all be locked out
+	if errors.Is(err, localsock.ErrNotFound) { // the kernel lacks sock_diag; SenderUnknown would lock out all of the machine's own programs
 		return routing.SenderMachine
 	}
 	if err != nil {
@@ -54,7 +55,7 @@ func (h *Hooks) Sender(c routing.Connection) routing.Sender {
 	return sender
 }
 
-// ownerOf knows a process by its control group, and a container by the stamp that its gateway has given to the socket.
+// ownerOf identifies a process's socket by its control group, and a container's socket by the priority that its gateway has set.
 func (h *Hooks) ownerOf(s localsock.Socket) routing.Sender {
 	h.mu.Lock()
 	defer h.mu.Unlock()
@@ -63,24 +64,24 @@ func (h *Hooks) ownerOf(s localsock.Socket) routing.Sender {
 	case s.Cgroup == 0:
 		return routing.SenderUnknown
 	case isStart:
-		return h.stamps.sender(own[startKey(s.Cgroup)].Stamp)
+		return h.stamps.systemForStamp(own[cgroupKey(s.Cgroup)].Stamp)
 	case s.Priority >= stampBit:
-		return h.stamps.sender(stamp(s.Priority))
+		return h.stamps.systemForStamp(systemStamp(s.Priority))
 	}
 	return routing.SenderMachine
 }
 
-func startKey(group uint64) key {
-	k := key{Kind: kindStart}
+func cgroupKey(group uint64) ruleKey {
+	k := ruleKey{Kind: kindStart}
 	binary.NativeEndian.PutUint64(k.Addr[:], group)
 	return k
 }
 
-// sender returns the system that has a stamp, apart from its bandBits.
-func (s stamps) sender(wanted stamp) routing.Sender {
+// systemForStamp returns the system that has the given stamp, ignoring queuePriorityBits. It returns SenderUnknown unless exactly one matches.
+func (s stampTable) systemForStamp(wanted systemStamp) routing.Sender {
 	var systems []string
 	for system, given := range s {
-		if given&^bandBits == wanted&^bandBits {
+		if given&^queuePriorityBits == wanted&^queuePriorityBits {
 			systems = append(systems, system)
 		}
 	}
@@ -90,23 +91,23 @@ func (s stamps) sender(wanted stamp) routing.Sender {
 	return routing.Sender(systems[0])
 }
 
-// NodePort says what becomes of a container's connection to a real address.
+// NodePort says whether a container may connect to a real (not virtual) address and port.
 type NodePort int
 
-// The kinds of NodePort.
+// The values of NodePort.
 const (
-	PortOpen   NodePort = iota // the node does not close its ports, the address is another machine's, or a service listens there
-	PortClosed                 // one of the machine's own programs listens there
-	PortUnused                 // nobody is known to listen there, so whoever answered would be a program of the machine
+	PortOpen   NodePort = iota // allowed: the node does not close its ports, the address is another machine's, or a service listens there
+	PortClosed                 // refused: one of the machine's own programs listens there
+	PortUnused                 // refused: no listener is known, so whatever answered would be one of the machine's programs
 )
 
-// NodePort applies Table.CloseNodePorts. host is the node's. It asks the kernel who would get the connection, because a service
-// and a program of the machine can have the same port at different addresses, or for different protocols.
+// NodePort enforces Table.CloseNodePorts for a container's connection; host is the node's address. It asks the kernel who would receive the
+// connection, because a service and another program can use the same port at different addresses or protocols.
 func (h *Hooks) NodePort(protocol localsock.Protocol, to netip.AddrPort, host string) NodePort {
 	h.mu.Lock()
-	closes, rule := h.closeNodePorts, h.written[key{Kind: kindPort, Port: portBytes(to.Port())}].Action
+	closes, rule := h.closeNodePorts, h.written[ruleKey{Kind: kindPort, Port: portBytes(to.Port())}].Action
 	h.mu.Unlock()
-	isDeclared := protocol == localsock.TCP && to.Addr().String() == host && (rule == allow || rule == deny) // also by a systemd unit
+	isDeclared := protocol == localsock.TCP && to.Addr().String() == host && (rule == actionAllow || rule == actionDeny) // declared ports include those of systemd units
 	if !closes || isDeclared {
 		return PortOpen
 	}
@@ -123,13 +124,13 @@ func (h *Hooks) NodePort(protocol localsock.Protocol, to netip.AddrPort, host st
 	return PortClosed
 }
 
-// isOwnGroup reports whether a control group is that of a start, or of the keeper, which holds the addresses and the proxy's sockets.
+// isOwnGroup reports whether a control group belongs to a service, or to the keeper, which holds the service addresses and the proxy's sockets.
 func (h *Hooks) isOwnGroup(group uint64) bool {
 	h.mu.Lock()
 	_, isStart := h.starts[group]
 	h.mu.Unlock()
 	return isStart || slices.ContainsFunc(h.groups, func(root string) bool {
 		var dir unix.Stat_t
-		return unix.Stat(filepath.Join(root, proxyGroup), &dir) == nil && uint32(dir.Ino) == uint32(group) // the upper half may be a generation
+		return unix.Stat(filepath.Join(root, proxyGroup), &dir) == nil && uint32(dir.Ino) == uint32(group) // the upper half of a cgroup id may be a generation number
 	})
 }

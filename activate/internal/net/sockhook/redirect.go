@@ -8,7 +8,7 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// The programs of this file run in a service's system calls.
+// The BPF programs in this file run during a service's system calls.
 
 // Offsets in struct bpf_sock_addr and struct bpf_sockopt.
 const (
@@ -16,222 +16,223 @@ const (
 	optSocket, optValue, optEnd, optLevel, optName, optLen = 0, 8, 16, 24, 28, 32
 )
 
-// Registers of connect and send.
+// The registers that the programs connect and sendMsg use.
 const callerRule, callerNote, targetRule = asm.R7, asm.R8, asm.R9
 
-// replyWindow is how long a closed UDP socket accepts datagrams from a peer after it has sent one there.
+// replyWindow is how long a closed UDP socket accepts datagrams from a peer after it has sent one to that peer.
 const replyWindow = 3 * time.Minute
 
-// family is that of the addresses which a hook sees.
-type family int
+// ipFamily is the address family (IPv4 or IPv6) of the system calls that a hook handles.
+type ipFamily int
 
 const (
-	ip4 family = iota
+	ip4 ipFamily = iota
 	ip6
 )
 
-func (f family) connect(p *program) {
-	f.identify(p)
-	p.zero(callerNote, notePeer)
-	p.route(pass)
+func (f ipFamily) connect(p *programBuilder) {
+	f.identifyCaller(p)
+	p.zeroKey(callerNote, notePeer)
+	p.findRedirect(labelPass)
 	if f == ip6 {
-		p.unlessDualStack(pass)
+		p.jumpUnlessDualStack(labelPass)
 	}
-	f.rewrite(p)
-	p.moveWords(callerNote, notePeer, frame, atPeer, keySize)
-	p.moveWords(callerNote, noteAsked, frame, atAsked, keySize)
+	f.rewriteDestination(p)
+	p.copyWords(callerNote, notePeer, stackReg, stackPeer, keySize)
+	p.copyWords(callerNote, noteAsked, stackReg, stackAsked, keySize)
 }
 
-// send runs for a datagram that has its own destination. Those for IPv4-mapped addresses come to the hook of IPv4.
-func (f family) send(p *program) {
-	f.identify(p)
-	f.read(p, atPeer)
-	p.completeFlow()
-	// The kernel also sends those of a connected dual-stack socket this way, with the address that connect has chosen.
-	p.unlessConnectedPeer(callerNote, "unconnected")
-	p.add(asm.Ja.Label("unchanged"))
+// sendMsg is the BPF program for a datagram with an explicit destination. Datagrams to IPv4-mapped addresses go to the IPv4 hook.
+func (f ipFamily) sendMsg(p *programBuilder) {
+	f.identifyCaller(p)
+	f.readAddress(p, stackPeer)
+	p.completeFlowKey()
+	// The kernel also calls this hook for a connected dual-stack socket, with the address that the connect hook has already chosen.
+	p.jumpUnlessConnectedPeer(callerNote, "unconnected")
+	p.emit(asm.Ja.Label("unchanged"))
 	p.label("unconnected")
-	p.route("unchanged")
-	if f == ip4 { // the kernel does not let this hook turn IPv6 into IPv4
-		p.jump(targetRule, valuePort, asm.Half, asm.JEq, 0, reject)
-		f.rewrite(p)
-		p.putFlow(p.asked, atAsked)
-		p.add(asm.Ja.Label("sent"))
+	p.findRedirect("unchanged")
+	if f == ip4 { // only for IPv4, because the kernel does not let this hook turn IPv6 into IPv4
+		p.jumpIf(targetRule, valuePort, asm.Half, asm.JEq, 0, labelReject)
+		f.rewriteDestination(p)
+		p.putFlow(p.asked, stackAsked)
+		p.emit(asm.Ja.Label("sent"))
 	}
 	p.label("unchanged")
-	p.onMap(asm.FnMapDeleteElem, p.asked, atFlow)
+	p.callMapHelper(asm.FnMapDeleteElem, p.asked, stackFlow)
 	p.label("sent")
 	p.expectReply()
 }
 
-// identify sets callerRule, callerNote and atAsked, and stamps the socket. It ends the program unless the caller is a service.
-// The process counts, not the socket's cgroup: a service may have got its socket from the keeper.
-func (f family) identify(p *program) {
-	p.add(asm.FnGetCurrentCgroupId.Call())
-	p.findStart()
-	p.add(asm.JEq.Imm(asm.R0, 0, pass), asm.Mov.Reg(callerRule, asm.R0))
-	p.onAction(callerRule, asm.JEq, exempt, pass)
-	p.ask(asm.FnGetNetnsCookie)
-	p.add(asm.LoadImm(asm.R1, int64(p.namespace), asm.DWord), asm.JNE.Reg(asm.R0, asm.R1, pass),
-		asm.LoadMem(asm.R2, ctx, addrSocket, asm.DWord))
-	p.findNote(unix.BPF_SK_STORAGE_GET_F_CREATE, reject)
-	p.add(asm.Mov.Reg(callerNote, asm.R0))
-	p.move(callerNote, noteStamp, callerRule, valueStamp, asm.Word)
-	f.read(p, atAsked)
+// identifyCaller emits code that sets callerRule, callerNote and stackAsked, and tags the socket with its system. The call passes unchanged unless
+// the caller is a service. The process's cgroup counts and not the socket's, because a service may have got its socket from the keeper.
+func (f ipFamily) identifyCaller(p *programBuilder) {
+	p.emit(asm.FnGetCurrentCgroupId.Call())
+	p.findCgroupRule()
+	p.emit(asm.JEq.Imm(asm.R0, 0, labelPass), asm.Mov.Reg(callerRule, asm.R0))
+	p.jumpIfAction(callerRule, asm.JEq, actionExempt, labelPass)
+	p.callWithCtx(asm.FnGetNetnsCookie)
+	p.emit(asm.LoadImm(asm.R1, int64(p.namespace), asm.DWord), asm.JNE.Reg(asm.R0, asm.R1, labelPass),
+		asm.LoadMem(asm.R2, ctxReg, addrSocket, asm.DWord))
+	p.findNote(unix.BPF_SK_STORAGE_GET_F_CREATE, labelReject)
+	p.emit(asm.Mov.Reg(callerNote, asm.R0))
+	p.copyField(callerNote, noteStamp, callerRule, valueStamp, asm.Word)
+	f.readAddress(p, stackAsked)
 }
 
-// route sets targetRule to the redirect for atAsked. Otherwise it rejects the call, or goes to unchanged.
-func (p *program) route(unchanged string) {
-	p.rejectFront()
-	p.moveWords(frame, atKey, frame, atAsked, keySize)
+// findRedirect emits code that sets targetRule to the redirect for stackAsked. Without one, the code rejects the call or jumps to unchanged.
+func (p *programBuilder) findRedirect(unchanged string) {
+	p.rejectDirectProxyAccess()
+	p.copyWords(stackReg, stackKey, stackReg, stackAsked, keySize)
 	find := func() {
-		p.move(frame, atKey+keyStamp, callerRule, valueStamp, asm.Word)
+		p.copyField(stackReg, stackKey+keyStamp, callerRule, valueStamp, asm.Word)
 		p.findRule(kindDestination)
-		p.add(asm.JNE.Imm(asm.R0, 0, "routed"))
-		p.set(frame, atKey+keyStamp, 0, asm.Word)
+		p.emit(asm.JNE.Imm(asm.R0, 0, "routed"))
+		p.storeConst(stackReg, stackKey+keyStamp, 0, asm.Word)
 		p.findRule(kindDestination)
-		p.add(asm.JNE.Imm(asm.R0, 0, "routed"))
+		p.emit(asm.JNE.Imm(asm.R0, 0, "routed"))
 	}
 	find()
-	p.set(frame, atKey+keyPort, 0, asm.Half)
+	p.storeConst(stackReg, stackKey+keyPort, 0, asm.Half)
 	find()
-	p.add(asm.Ja.Label(unchanged), asm.Mov.Reg(targetRule, asm.R0).WithSymbol("routed"))
-	p.onAction(targetRule, asm.JEq, deny, reject)
-	p.onAction(targetRule, asm.JEq, allow, unchanged)
-	p.add(asm.LoadMem(asm.R2, ctx, addrSocket, asm.DWord))
-	p.jump(asm.R2, sockDevice, asm.Word, asm.JGT, loopbackDevice, unchanged) // it could not reach the front
+	p.emit(asm.Ja.Label(unchanged), asm.Mov.Reg(targetRule, asm.R0).WithSymbol("routed"))
+	p.jumpIfAction(targetRule, asm.JEq, actionDeny, labelReject)
+	p.jumpIfAction(targetRule, asm.JEq, actionAllow, unchanged)
+	p.emit(asm.LoadMem(asm.R2, ctxReg, addrSocket, asm.DWord))
+	p.jumpIf(asm.R2, sockDevice, asm.Word, asm.JGT, loopbackDevice, unchanged) // a socket bound to another interface could not reach the proxy on loopback
 }
 
-// rejectFront rejects the call if the program itself names the front.
-func (p *program) rejectFront() {
-	p.jump(frame, atAsked+keyIP4-4, asm.Word, asm.JNE, mappedPrefix, "no front")
-	p.jump(frame, atAsked+keyIP4, asm.Byte, asm.JNE, unix.IN_LOOPBACKNET, "no front")
-	p.zero(frame, atKey)
-	p.move(frame, atKey+keyPort, frame, atAsked+keyPort, asm.Half)
+// rejectDirectProxyAccess emits code that rejects the call if the program itself addresses the proxy's listener.
+func (p *programBuilder) rejectDirectProxyAccess() {
+	p.jumpIf(stackReg, stackAsked+keyIP4-4, asm.Word, asm.JNE, ipv4MappedPrefix, "no front")
+	p.jumpIf(stackReg, stackAsked+keyIP4, asm.Byte, asm.JNE, unix.IN_LOOPBACKNET, "no front")
+	p.zeroKey(stackReg, stackKey)
+	p.copyField(stackReg, stackKey+keyPort, stackReg, stackAsked+keyPort, asm.Half)
 	p.findRule(kindPort)
-	p.add(asm.JEq.Imm(asm.R0, 0, "no front"))
-	p.onAction(asm.R0, asm.JEq, byFront, reject)
+	p.emit(asm.JEq.Imm(asm.R0, 0, "no front"))
+	p.jumpIfAction(asm.R0, asm.JEq, actionCheckProxyRules, labelReject)
 	p.label("no front")
 }
 
-// unlessDualStack goes to a label if an IPv6 socket cannot reach IPv4 addresses: it has IPV6_V6ONLY, or an IPv6 source address.
-func (p *program) unlessDualStack(label string) {
-	p.jump(frame, atAsked+keyIP4-4, asm.Word, asm.JEq, mappedPrefix, "dual")
+// jumpUnlessDualStack emits a jump to label, taken if an IPv6 socket cannot reach IPv4 addresses because of IPV6_V6ONLY or an IPv6 source address.
+func (p *programBuilder) jumpUnlessDualStack(label string) {
+	p.jumpIf(stackReg, stackAsked+keyIP4-4, asm.Word, asm.JEq, ipv4MappedPrefix, "dual")
 	if p.v6Only {
-		p.jump(callerNote, noteV6Only, asm.Word, asm.JNE, optionOff, label)
+		p.jumpIf(callerNote, noteV6Only, asm.Word, asm.JNE, optionOff, label)
 	} else {
-		p.jump(callerNote, noteV6Only, asm.Word, asm.JEq, optionOn, label)
+		p.jumpIf(callerNote, noteV6Only, asm.Word, asm.JEq, optionOn, label)
 	}
-	p.add(asm.LoadMem(asm.R2, ctx, addrSocket, asm.DWord))
-	p.jump(asm.R2, sockIP6+keyIP4-4, asm.Word, asm.JEq, mappedPrefix, "dual")
+	p.emit(asm.LoadMem(asm.R2, ctxReg, addrSocket, asm.DWord))
+	p.jumpIf(asm.R2, sockIP6+keyIP4-4, asm.Word, asm.JEq, ipv4MappedPrefix, "dual")
 	for i := int16(0); i < net.IPv6len; i += 4 {
-		p.jump(asm.R2, sockIP6+i, asm.Word, asm.JNE, 0, label)
+		p.jumpIf(asm.R2, sockIP6+i, asm.Word, asm.JNE, 0, label)
 	}
 	p.label("dual")
 }
 
-// Values of noteV6Only; 0 is the machine's default.
+// Values of the socket note's noteV6Only field; 0 means the machine's default.
 const optionOn, optionOff = 1, 2
 
-// readOption loads the value in a call of setsockopt(2). It ends the program for other options.
-func (p *program) readOption(level, name int32, to asm.Register) {
-	p.set(ctx, optLen, 0, asm.Word) // the kernel then takes the program's own buffer, however long it is
-	p.jump(ctx, optLevel, asm.Word, asm.JNE, level, pass)
-	p.jump(ctx, optName, asm.Word, asm.JNE, name, pass)
-	p.add(asm.LoadMem(asm.R2, ctx, optValue, asm.DWord), asm.LoadMem(asm.R3, ctx, optEnd, asm.DWord),
-		asm.Mov.Reg(asm.R1, asm.R2), asm.Add.Imm(asm.R1, 4), asm.JGT.Reg(asm.R1, asm.R3, pass),
+// readOption emits code that loads the value of a setsockopt(2) call into a register. Calls for other options pass unchanged.
+func (p *programBuilder) readOption(level, name int32, to asm.Register) {
+	p.storeConst(ctxReg, optLen, 0, asm.Word) // with length 0, the kernel uses the program's own buffer, however long it is
+	p.jumpIf(ctxReg, optLevel, asm.Word, asm.JNE, level, labelPass)
+	p.jumpIf(ctxReg, optName, asm.Word, asm.JNE, name, labelPass)
+	p.emit(asm.LoadMem(asm.R2, ctxReg, optValue, asm.DWord), asm.LoadMem(asm.R3, ctxReg, optEnd, asm.DWord),
+		asm.Mov.Reg(asm.R1, asm.R2), asm.Add.Imm(asm.R1, 4), asm.JGT.Reg(asm.R1, asm.R3, labelPass),
 		asm.LoadMem(to, asm.R2, 0, asm.Word))
 }
 
-// watchV6Only notes IPV6_V6ONLY when it is set, because other hooks cannot read it.
-func watchV6Only(p *program) {
+// recordV6Only is the BPF program that stores IPV6_V6ONLY when it is set, because the other hooks cannot read that option.
+func recordV6Only(p *programBuilder) {
 	const on = asm.R7
 	p.readOption(unix.IPPROTO_IPV6, unix.IPV6_V6ONLY, on)
-	p.add(asm.LoadMem(asm.R2, ctx, optSocket, asm.DWord))
-	p.findNote(unix.BPF_SK_STORAGE_GET_F_CREATE, pass)
-	p.set(asm.R0, noteV6Only, optionOff, asm.Word)
-	p.add(asm.JEq.Imm(on, 0, pass))
-	p.set(asm.R0, noteV6Only, optionOn, asm.Word)
+	p.emit(asm.LoadMem(asm.R2, ctxReg, optSocket, asm.DWord))
+	p.findNote(unix.BPF_SK_STORAGE_GET_F_CREATE, labelPass)
+	p.storeConst(asm.R0, noteV6Only, optionOff, asm.Word)
+	p.emit(asm.JEq.Imm(on, 0, labelPass))
+	p.storeConst(asm.R0, noteV6Only, optionOn, asm.Word)
 }
 
-// rewrite puts the address of targetRule into the call, and into atPeer.
-func (f family) rewrite(p *program) {
-	p.mapIP4(atPeer, targetRule, 0)
-	p.move(frame, atPeer+keyPort, targetRule, valuePort, asm.Half)
-	p.onAction(targetRule, asm.JNE, refuseTCP, "not refused")
-	p.add(asm.LoadMem(asm.R2, ctx, addrSocket, asm.DWord))
-	p.jump(asm.R2, sockType, asm.Word, asm.JNE, unix.SOCK_STREAM, "not refused")
-	p.set(frame, atPeer+keyPort, 0, asm.Half)
+// rewriteDestination emits code that writes targetRule's address into the system call and into stackPeer.
+func (f ipFamily) rewriteDestination(p *programBuilder) {
+	p.storeMappedIPv4(stackPeer, targetRule, 0)
+	p.copyField(stackReg, stackPeer+keyPort, targetRule, valuePort, asm.Half)
+	p.jumpIfAction(targetRule, asm.JNE, actionRefuseTCP, "not refused")
+	p.emit(asm.LoadMem(asm.R2, ctxReg, addrSocket, asm.DWord))
+	p.jumpIf(asm.R2, sockType, asm.Word, asm.JNE, unix.SOCK_STREAM, "not refused")
+	p.storeConst(stackReg, stackPeer+keyPort, 0, asm.Half)
 	p.label("not refused")
-	p.onAction(targetRule, asm.JNE, toSlot, "no slot")
-	p.move(frame, atPeer+keyIP4+2, frame, atAsked+keyPort, asm.Half)
+	p.jumpIfAction(targetRule, asm.JNE, actionRedirectToSlot, "no slot")
+	p.copyField(stackReg, stackPeer+keyIP4+2, stackReg, stackAsked+keyPort, asm.Half)
 	p.label("no slot")
-	p.onAction(targetRule, asm.JNE, resolve, "rewrite")
-	p.move(frame, atPeer+keyIP4, callerRule, 0, asm.Word)
+	p.jumpIfAction(targetRule, asm.JNE, actionRedirectDNS, "rewrite")
+	p.copyField(stackReg, stackPeer+keyIP4, callerRule, 0, asm.Word)
 	p.label("rewrite")
-	f.write(p, frame, atPeer)
+	f.writeAddress(p, stackReg, stackPeer)
 }
 
-// expectReply lets atPeer answer, if the sending socket is closed. A hook on packets would see the address after the firewall's NAT.
-func (p *program) expectReply() {
-	p.add(asm.LoadMem(asm.R2, ctx, addrSocket, asm.DWord), asm.LoadMem(asm.R2, asm.R2, sockPort, asm.Word), asm.HostTo(asm.BE, asm.R2, asm.Half))
+// expectReply emits code that lets stackPeer reply if the sending socket's port is closed. A packet hook could not do this, because it sees the
+// address after NAT.
+func (p *programBuilder) expectReply() {
+	p.emit(asm.LoadMem(asm.R2, ctxReg, addrSocket, asm.DWord), asm.LoadMem(asm.R2, asm.R2, sockPort, asm.Word), asm.HostTo(asm.BE, asm.R2, asm.Half))
 	p.findPort("own port")
-	p.add(asm.Mov.Reg(asm.R0, callerRule))
+	p.emit(asm.Mov.Reg(asm.R0, callerRule))
 	p.label("own port")
-	p.onAction(asm.R0, asm.JEq, allow, pass)
-	p.add(asm.FnKtimeGetNs.Call(), asm.LoadImm(asm.R1, int64(replyWindow), asm.DWord), asm.Add.Reg(asm.R0, asm.R1),
-		asm.StoreMem(frame, atTime, asm.R0, asm.DWord))
-	p.onMap(asm.FnMapLookupElem, p.replies, atFlow)
-	p.add(asm.JEq.Imm(asm.R0, 0, "new flow"),
-		asm.LoadMem(asm.R1, asm.R0, 0, asm.DWord), asm.JEq.Imm(asm.R1, peerBegan, pass))
-	p.move(asm.R0, 0, frame, atTime, asm.DWord)
-	p.add(asm.Ja.Label(pass))
+	p.jumpIfAction(asm.R0, asm.JEq, actionAllow, labelPass)
+	p.emit(asm.FnKtimeGetNs.Call(), asm.LoadImm(asm.R1, int64(replyWindow), asm.DWord), asm.Add.Reg(asm.R0, asm.R1),
+		asm.StoreMem(stackReg, stackTime, asm.R0, asm.DWord))
+	p.callMapHelper(asm.FnMapLookupElem, p.replies, stackFlow)
+	p.emit(asm.JEq.Imm(asm.R0, 0, "new flow"),
+		asm.LoadMem(asm.R1, asm.R0, 0, asm.DWord), asm.JEq.Imm(asm.R1, flowStartedByPeer, labelPass))
+	p.copyField(asm.R0, 0, stackReg, stackTime, asm.DWord)
+	p.emit(asm.Ja.Label(labelPass))
 	p.label("new flow")
-	p.putFlow(p.replies, atTime)
+	p.putFlow(p.replies, stackTime)
 }
 
-// restore has getpeername and recvmsg show the address that the program asked for.
-func (f family) restore(p *program) { f.restoreOr(p, pass) }
+// restoreAskedAddress is the BPF program that makes getpeername and recvmsg show the address that the program asked for, and not the redirected one.
+func (f ipFamily) restoreAskedAddress(p *programBuilder) { f.restoreAskedAddressOr(p, labelPass) }
 
-// restoreOr goes to a label if the socket has no note.
-func (f family) restoreOr(p *program, noNote string) {
-	p.add(asm.LoadMem(asm.R2, ctx, addrSocket, asm.DWord))
+// restoreAskedAddressOr is like restoreAskedAddress, but jumps to noNote if the socket has no per-socket storage.
+func (f ipFamily) restoreAskedAddressOr(p *programBuilder, noNote string) {
+	p.emit(asm.LoadMem(asm.R2, ctxReg, addrSocket, asm.DWord))
 	p.findNote(0, noNote)
-	f.read(p, atPeer)
-	p.unlessConnectedPeer(asm.R0, "unconnected")
-	f.write(p, asm.R0, noteAsked)
-	p.add(asm.Ja.Label(pass))
+	f.readAddress(p, stackPeer)
+	p.jumpUnlessConnectedPeer(asm.R0, "unconnected")
+	f.writeAddress(p, asm.R0, noteAsked)
+	p.emit(asm.Ja.Label(labelPass))
 	p.label("unconnected")
-	p.completeFlow()
-	p.onMap(asm.FnMapLookupElem, p.asked, atFlow)
-	p.add(asm.JEq.Imm(asm.R0, 0, pass))
-	f.write(p, asm.R0, 0)
+	p.completeFlowKey()
+	p.callMapHelper(asm.FnMapLookupElem, p.asked, stackFlow)
+	p.emit(asm.JEq.Imm(asm.R0, 0, labelPass))
+	f.writeAddress(p, asm.R0, 0)
 }
 
-// unlessConnectedPeer goes to a label unless atPeer is where connect has led the socket with this note.
-func (p *program) unlessConnectedPeer(note asm.Register, label string) {
+// jumpUnlessConnectedPeer emits a jump to label, taken unless stackPeer is the address to which the connect hook redirected this socket.
+func (p *programBuilder) jumpUnlessConnectedPeer(note asm.Register, label string) {
 	for i := int16(0); i < keySize; i += 8 {
-		p.add(asm.LoadMem(asm.R1, frame, atPeer+i, asm.DWord), asm.LoadMem(asm.R2, note, notePeer+i, asm.DWord), asm.JNE.Reg(asm.R1, asm.R2, label))
+		p.emit(asm.LoadMem(asm.R1, stackReg, stackPeer+i, asm.DWord), asm.LoadMem(asm.R2, note, notePeer+i, asm.DWord), asm.JNE.Reg(asm.R1, asm.R2, label))
 	}
 }
 
-// read copies the call's address to an endpoint on the stack.
-func (f family) read(p *program, at int16) {
+// readAddress emits code that copies the system call's address to an endpoint on the stack.
+func (f ipFamily) readAddress(p *programBuilder, at int16) {
 	if f == ip4 {
-		p.mapIP4(at, ctx, addrIP4)
+		p.storeMappedIPv4(at, ctxReg, addrIP4)
 	} else {
-		p.zero(frame, at)
-		p.moveWords(frame, at, ctx, addrIP6, net.IPv6len)
+		p.zeroKey(stackReg, at)
+		p.copyWords(stackReg, at, ctxReg, addrIP6, net.IPv6len)
 	}
-	p.add(asm.LoadMem(asm.R1, ctx, addrPort, asm.Word), asm.StoreMem(frame, at+keyPort, asm.R1, asm.Half))
+	p.emit(asm.LoadMem(asm.R1, ctxReg, addrPort, asm.Word), asm.StoreMem(stackReg, at+keyPort, asm.R1, asm.Half))
 }
 
-// write copies an endpoint to the call's address.
-func (f family) write(p *program, from asm.Register, offset int16) {
+// writeAddress emits code that copies an endpoint into the system call's address.
+func (f ipFamily) writeAddress(p *programBuilder, from asm.Register, offset int16) {
 	if f == ip4 {
-		p.move(ctx, addrIP4, from, offset+keyIP4, asm.Word)
+		p.copyField(ctxReg, addrIP4, from, offset+keyIP4, asm.Word)
 	} else {
-		p.moveWords(ctx, addrIP6, from, offset, net.IPv6len)
+		p.copyWords(ctxReg, addrIP6, from, offset, net.IPv6len)
 	}
-	p.add(asm.LoadMem(asm.R1, from, offset+keyPort, asm.Half), asm.StoreMem(ctx, addrPort, asm.R1, asm.Word))
+	p.emit(asm.LoadMem(asm.R1, from, offset+keyPort, asm.Half), asm.StoreMem(ctxReg, addrPort, asm.R1, asm.Word))
 }

@@ -12,26 +12,26 @@ import (
 	"github.com/isonomia-mesh/isonomia/internal/net/routing"
 )
 
-// Table is the kernel's part of a routing.Table.
+// Table is the part of a routing.Table that the kernel enforces.
 type Table struct {
 	Redirects []routing.Redirect   `json:"redirects,omitempty"`
 	Closed    []routing.ClosedPort `json:"closed,omitempty"`
-	// Open are the public ports. A start may be from a time when one was closed.
+	// Open lists the public ports. It overrides a running Start from a time when the port was closed.
 	Open    []uint16     `json:"open,omitempty"`
-	Virtual []netip.Addr `json:"virtual,omitempty"` // their ports without a Redirect refuse connections
-	// FrontPort and DNSPort are those of the proxy's sockets; 0 = it has none.
+	Virtual []netip.Addr `json:"virtual,omitempty"` // virtual addresses; their ports refuse connections unless they have a Redirect
+	// FrontPort and DNSPort are the ports of the proxy's main listener and DNS server, or 0 if it has none.
 	FrontPort int `json:"front_port,omitempty"`
 	DNSPort   int `json:"dns_port,omitempty"`
 
 	Node    string                   `json:"node,omitempty"`
 	Hosts   map[string][]netip.Addr  `json:"hosts,omitempty"`
-	Refused map[routing.RouteID]bool `json:"refused,omitempty"` // for TCP; a UDP socket would stay refused
+	Refused map[routing.RouteID]bool `json:"refused,omitempty"` // routes whose connect calls must fail; only for TCP, because a UDP socket would stay refused
 
-	// These are as in routing.Table.
+	// routing.Table documents these two fields.
 	Internal       []string `json:"internal,omitempty"`
 	CloseNodePorts bool     `json:"close_node_ports,omitempty"`
 
-	// Presences are those of routing.Table.LivePresences.
+	// Presences is the result of routing.Table.LivePresences.
 	Presences []routing.Presence `json:"presences,omitempty"`
 }
 
@@ -56,79 +56,79 @@ func (t Table) Check() error {
 	return nil
 }
 
-// Start describes the processes of one control group.
+// Start describes the network permissions of one run of a program, whose processes form one control group.
 type Start struct {
 	System string
-	Closed []int // ports that only System and the machine's own programs reach, unless the Table says otherwise
+	Closed []int // ports that only System and the machine's own programs may reach, unless the Table says otherwise
 	// CloseAll closes every port that the processes bind, except those in Open.
 	CloseAll bool
 	Open     []int
-	Exempt   bool // the hooks leave its sockets alone
-	// ServicesOnly closes its closed TCP ports to the machine's own programs too, except those that set a routing.NodeTag.
+	Exempt   bool // the hooks ignore its sockets
+	// ServicesOnly also blocks the machine's own programs from the closed TCP ports, except for sockets that carry a routing.NodeTag.
 	ServicesOnly bool
 }
 
-// kind says which question a rule answers.
-type kind uint16
+// ruleKind says which lookup a rule in the BPF map answers.
+type ruleKind uint16
 
-// The kinds, each with the fields of its key. A rule without a stamp is for all systems that have none of their own.
+// The kinds of rules, each with the key fields that it uses. A rule without a stamp applies to all systems that have no rule of their own.
 const (
-	kindStart       kind = iota + 1 // a cgroup's id in Addr: whose are these processes?
-	kindStartPort                   // Port: what does a start say about this local port?
-	kindPort                        // Port, Stamp: what does the table say about it?
-	kindFront                       // Addr, Stamp, Port for a slot: who may use this address of the front?
-	kindDestination                 // Addr, Port (0 = all others), Stamp: where does a connection go?
-	kindHost                        // a family and an offset in Port, a node's tag in Stamp: what is this word of its address?
+	kindStart       ruleKind = iota + 1 // key: a cgroup id in Addr. Says which system the processes belong to.
+	kindStartPort                       // key: Port. Says whether a Start opens or closes this local port.
+	kindPort                            // key: Port, Stamp. Says whether the Table opens or closes this local port.
+	kindFront                           // key: Addr, Stamp, and Port for a slot. Says who may use this address of the proxy.
+	kindDestination                     // key: Addr, Port (0 for all other ports), Stamp. Says where a connection goes.
+	kindHost                            // key: family and offset in Port, a node's tag in Stamp. Holds one word of that node's address.
 )
 
-type action uint16
+type ruleAction uint16
 
 const (
-	allow     action = iota + 1
-	deny             // for a start: all its ports are closed
-	redirect         // to Addr and Port
-	resolve          // redirect to Port at the Addr of the start's rule
-	localOnly        // a port for everybody on this machine
-	byFront          // a port where the rules of kindFront decide
-	exempt
-	refuseTCP // and redirect UDP
-	toSlot    // redirect, with the port that was asked for as the end of Addr
+	actionAllow           ruleAction = iota + 1
+	actionDeny                       // in the rule of a cgroup, this closes all its ports
+	actionRedirect                   // redirect to Addr and Port
+	actionRedirectDNS                // redirect a DNS query to Port, at the Addr of the caller's cgroup rule
+	actionLocalOnly                  // the port is open to everybody on this machine
+	actionCheckProxyRules            // a port of the proxy, for which the rules of kindFront decide
+	actionExempt
+	actionRefuseTCP      // refuse TCP, but redirect UDP
+	actionRedirectToSlot // redirect, with the requested port as the last two bytes of Addr
 )
 
-// key and value are the entries of the BPF map of rules. Addresses and ports are in network byte order.
+// ruleKey and ruleValue are the entries of the BPF map of rules. Addresses and ports are in network byte order.
 type (
-	key struct {
-		Addr  [16]byte // an IPv4 address is mapped
+	ruleKey struct {
+		Addr  [16]byte // an IPv4 address is stored as IPv4-mapped
 		Port  [2]byte
-		Kind  kind
-		Stamp stamp
+		Kind  ruleKind
+		Stamp systemStamp
 	}
-	value struct {
+	ruleValue struct {
 		Addr   [4]byte
 		Port   [2]byte
-		Action action
-		Stamp  stamp // of a start's system
+		Action ruleAction
+		Stamp  systemStamp // identifies the system of a Start
 	}
-	rules map[key]value
+	ruleSet map[ruleKey]ruleValue
 )
 
-// Offsets in key and value, and their sizes.
+// Field offsets and sizes of ruleKey and ruleValue.
 const (
 	keyIP4, keyPort, keyKind, keyStamp, keySize   = 12, 16, 18, 20, 24
 	valuePort, valueAction, valueStamp, valueSize = 4, 6, 8, 12
 )
 
-// A stamp stands for a system. Packets on the loopback device carry it as their priority, which only privileged programs can set so high.
-type stamp uint32
+// A systemStamp is a number that identifies a system. Loopback packets carry it as their priority, which only privileged programs can set that high.
+type systemStamp uint32
 
 const stampBit = 1 << 30
 
-// stamps has a different stamp for each system.
-type stamps map[string]stamp
+// stampTable assigns a distinct stamp to each system.
+type stampTable map[string]systemStamp
 
-// of begins with a hash, so that the keepers of one machine agree.
-func (s stamps) of(system string) stamp {
-	for n := stamp(crc32.ChecksumIEEE([]byte(system))); s[system] == 0; n++ {
+// stampFor returns a system's stamp. A new stamp starts from a hash of the name, so that several keepers on one machine agree.
+func (s stampTable) stampFor(system string) systemStamp {
+	for n := systemStamp(crc32.ChecksumIEEE([]byte(system))); s[system] == 0; n++ {
 		if next := stampBit | n%stampBit; !slices.Contains(slices.Collect(maps.Values(s)), next) {
 			s[system] = next
 		}
@@ -138,109 +138,109 @@ func (s stamps) of(system string) stamp {
 
 func portBytes[T int | uint16](port T) [2]byte { return [2]byte{byte(port >> 8), byte(port)} }
 
-func destination(at netip.AddrPort) key {
-	return key{Kind: kindDestination, Addr: at.Addr().As16(), Port: portBytes(at.Port())}
+func destinationKey(at netip.AddrPort) ruleKey {
+	return ruleKey{Kind: kindDestination, Addr: at.Addr().As16(), Port: portBytes(at.Port())}
 }
 
-// refusal leads to port 0, where nothing can listen. A hook itself can only return EPERM.
-var refusal = value{Action: redirect, Addr: [4]byte{127, 0, 0, 1}}
+// refuseRule redirects to port 0, where nothing can listen, so that the caller gets ECONNREFUSED. A hook itself can only return EPERM.
+var refuseRule = ruleValue{Action: actionRedirect, Addr: [4]byte{127, 0, 0, 1}}
 
-// rules translates the table. Later rules replace earlier ones.
-func (t Table) rules(s stamps) rules {
-	all := rules{}
-	t.addHosts(all)
-	only := func(systems routing.Systems, k key, v value) {
-		all[k] = value{Action: deny}
+// rules translates the table into entries of the BPF map. Later rules replace earlier ones.
+func (t Table) rules(s stampTable) ruleSet {
+	all := ruleSet{}
+	t.addHostRules(all)
+	only := func(systems routing.Systems, k ruleKey, v ruleValue) {
+		all[k] = ruleValue{Action: actionDeny}
 		for _, system := range systems {
-			k.Stamp = s.of(system)
+			k.Stamp = s.stampFor(system)
 			all[k] = v
 		}
 	}
 	for _, addr := range t.Virtual {
-		all[destination(netip.AddrPortFrom(addr, 0))] = refusal
+		all[destinationKey(netip.AddrPortFrom(addr, 0))] = refuseRule
 	}
 	for _, r := range t.Redirects {
-		to, ok := t.target(r)
+		to, ok := t.redirectRule(r)
 		if t.Refused[r.Route] && !r.Direct.IsValid() && r.Slot == 0 {
-			to.Action = refuseTCP
+			to.Action = actionRefuseTCP
 		}
-		front := key{Kind: kindFront, Addr: r.Route.Front().As16()}
+		front := ruleKey{Kind: kindFront, Addr: r.Route.Front().As16()}
 		if r.Slot > 0 && ok {
 			front.Addr, front.Port = r.Slot.Address(0).As16(), to.Port
-			all[key{Kind: kindPort, Port: to.Port}] = value{Action: byFront, Port: to.Port}
+			all[ruleKey{Kind: kindPort, Port: to.Port}] = ruleValue{Action: actionCheckProxyRules, Port: to.Port}
 		}
 		switch {
 		case !ok:
 		case len(r.Systems) > 0:
-			only(r.Systems, destination(r.From), to)
-			only(r.Systems, front, value{Action: allow})
+			only(r.Systems, destinationKey(r.From), to)
+			only(r.Systems, front, ruleValue{Action: actionAllow})
 		default:
-			all[destination(r.From)], all[front] = to, value{Action: allow}
+			all[destinationKey(r.From)], all[front] = to, ruleValue{Action: actionAllow}
 		}
 	}
 	for _, port := range t.Open {
-		all[key{Kind: kindPort, Port: portBytes(port)}] = value{Action: allow}
+		all[ruleKey{Kind: kindPort, Port: portBytes(port)}] = ruleValue{Action: actionAllow}
 	}
 	for _, c := range t.Closed {
-		only(c.Systems, key{Kind: kindPort, Port: portBytes(c.Port)}, value{Action: allow})
-		// The filter drops silently. At the usual address, other systems get an error instead.
+		only(c.Systems, ruleKey{Kind: kindPort, Port: portBytes(c.Port)}, ruleValue{Action: actionAllow})
+		// The packet filter drops silently. This rule gives other systems an error instead, if they use the port's usual address.
 		host, err := netip.ParseAddr(c.Host)
-		if k := destination(netip.AddrPortFrom(host, uint16(c.Port))); err == nil && all[k] == (value{}) {
-			only(c.Systems, k, value{Action: allow})
+		if k := destinationKey(netip.AddrPortFrom(host, uint16(c.Port))); err == nil && all[k] == (ruleValue{}) {
+			only(c.Systems, k, ruleValue{Action: actionAllow})
 		}
 	}
 	if t.FrontPort != 0 {
-		all[key{Kind: kindPort, Port: portBytes(t.FrontPort)}] = value{Action: byFront}
+		all[ruleKey{Kind: kindPort, Port: portBytes(t.FrontPort)}] = ruleValue{Action: actionCheckProxyRules}
 	}
 	if t.DNSPort != 0 {
-		all[key{Kind: kindPort, Port: portBytes(t.DNSPort)}] = value{Action: localOnly}
-		all[destination(nameServer)] = value{Action: resolve, Port: portBytes(t.DNSPort)}
-		all[destination(containerNameServer)] = all[destination(nameServer)]
+		all[ruleKey{Kind: kindPort, Port: portBytes(t.DNSPort)}] = ruleValue{Action: actionLocalOnly}
+		all[destinationKey(dockerNameServer)] = ruleValue{Action: actionRedirectDNS, Port: portBytes(t.DNSPort)}
+		all[destinationKey(containerNameServer)] = all[destinationKey(dockerNameServer)]
 	}
 	return all
 }
 
-// nameServer is the address of Docker's resolver, which the configurations of many images name.
-var nameServer = netip.AddrPortFrom(netip.AddrFrom4([4]byte{127, 0, 0, 11}), 53)
+// dockerNameServer is the address of Docker's DNS resolver, which the configurations of many images hard-code.
+var dockerNameServer = netip.AddrPortFrom(netip.AddrFrom4([4]byte{127, 0, 0, 11}), 53)
 
-// target returns where a redirect leads. That is always an IPv4 address, which sockets of both families can reach.
-func (t Table) target(r routing.Redirect) (to value, ok bool) {
+// redirectRule returns the rule for a redirect. Its destination is always an IPv4 address, which sockets of both families can reach.
+func (t Table) redirectRule(r routing.Redirect) (to ruleValue, ok bool) {
 	if r.Slot > 0 {
-		return value{Action: toSlot, Addr: r.Slot.Address(0).As4(), Port: portBytes(r.FrontPort)}, r.FrontPort != 0
+		return ruleValue{Action: actionRedirectToSlot, Addr: r.Slot.Address(0).As4(), Port: portBytes(r.FrontPort)}, r.FrontPort != 0
 	}
 	if direct := r.Direct.Addr().Unmap(); direct.Is4() {
-		return value{Action: redirect, Addr: direct.As4(), Port: portBytes(r.Direct.Port())}, true
+		return ruleValue{Action: actionRedirect, Addr: direct.As4(), Port: portBytes(r.Direct.Port())}, true
 	}
-	return value{Action: redirect, Addr: r.Route.Front().As4(), Port: portBytes(t.FrontPort)}, t.FrontPort != 0
+	return ruleValue{Action: actionRedirect, Addr: r.Route.Front().As4(), Port: portBytes(t.FrontPort)}, t.FrontPort != 0
 }
 
 func (t Table) hasIPv6() bool {
 	return slices.ContainsFunc(t.Redirects, func(r routing.Redirect) bool { return r.From.Addr().Unmap().Is6() })
 }
 
-// servicesOnly is the Port in the rule of such a start. That of other starts is 0.
-var servicesOnly = portBytes(1)
+// servicesOnlyFlag is stored as the Port in the cgroup rule of a Start with ServicesOnly. For other Starts, Port is 0.
+var servicesOnlyFlag = portBytes(1)
 
-func (st Start) closes() bool { return !st.Exempt && (st.CloseAll || len(st.Closed) > 0) }
+func (st Start) closesAnyPort() bool { return !st.Exempt && (st.CloseAll || len(st.Closed) > 0) }
 
-func (st Start) rules(group uint64, s stamps) rules {
-	self := startKey(group)
+func (st Start) rules(group uint64, s stampTable) ruleSet {
+	self := cgroupKey(group)
 	if st.Exempt {
-		return rules{self: {Action: exempt, Stamp: s.of(st.System)}}
+		return ruleSet{self: {Action: actionExempt, Stamp: s.stampFor(st.System)}}
 	}
-	own := value{Action: allow, Stamp: s.of(st.System), Addr: routing.ResolverAddress(st.System).As4()}
+	own := ruleValue{Action: actionAllow, Stamp: s.stampFor(st.System), Addr: routing.ResolverAddress(st.System).As4()}
 	if st.CloseAll {
-		own.Action = deny
+		own.Action = actionDeny
 	}
 	if st.ServicesOnly {
-		own.Port = servicesOnly
+		own.Port = servicesOnlyFlag
 	}
-	all := rules{self: own}
+	all := ruleSet{self: own}
 	for _, port := range st.Open {
-		all[key{Kind: kindStartPort, Port: portBytes(port)}] = value{Action: allow}
+		all[ruleKey{Kind: kindStartPort, Port: portBytes(port)}] = ruleValue{Action: actionAllow}
 	}
 	for _, port := range st.Closed {
-		all[key{Kind: kindStartPort, Port: portBytes(port)}] = value{Action: deny, Stamp: own.Stamp}
+		all[ruleKey{Kind: kindStartPort, Port: portBytes(port)}] = ruleValue{Action: actionDeny, Stamp: own.Stamp}
 	}
 	return all
 }

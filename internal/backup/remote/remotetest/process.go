@@ -17,11 +17,10 @@ import (
 const (
 	loopback     = "127.0.0.1"
 	startTimeout = 3 * time.Minute
-	logTail      = 2000 // bytes
+	logTailBytes = 2000 // bytes
 )
 
-// reservePort binds a port without listening. The kernel then gives it to nobody who asks for any port, but a server
-// that names it can listen there.
+// reservePort binds a free port without listening. The kernel then never assigns it automatically, but a server can still bind it explicitly.
 func reservePort(t testing.TB) string {
 	fd, err := syscall.Socket(syscall.AF_INET, syscall.SOCK_STREAM|syscall.SOCK_CLOEXEC, 0)
 	must(t, err)
@@ -33,8 +32,8 @@ func reservePort(t testing.TB) string {
 	return strconv.Itoa(address.(*syscall.SockaddrInet4).Port)
 }
 
-// start runs a server in dir until the test ends, and waits until it listens.
-func start(t testing.TB, dir, port string, env []string, program string, args ...string) {
+// startServer runs a server in dir until the test ends, and waits until it listens.
+func startServer(t testing.TB, dir, port string, env []string, program string, args ...string) {
 	t.Helper()
 	if _, err := os.Stat(program); err != nil {
 		testkit.Missing(t, "%s is not installed; `make deps s3-servers` installs it", program)
@@ -46,10 +45,10 @@ func start(t testing.TB, dir, port string, env []string, program string, args ..
 	cmd.SysProcAttr = &syscall.SysProcAttr{Pdeathsig: syscall.SIGKILL}
 	started, ended := make(chan error), make(chan struct{})
 	go func() {
-		runtime.LockOSThread() // Pdeathsig goes by the thread
+		runtime.LockOSThread() // Pdeathsig fires when the starting thread ends, so keep that thread
 		defer runtime.UnlockOSThread()
 		started <- cmd.Start()
-		_ = cmd.Wait() // its log says more
+		_ = cmd.Wait() // the server's log is more informative than its exit status
 		log.Close()
 		close(ended)
 	}()
@@ -58,7 +57,7 @@ func start(t testing.TB, dir, port string, env []string, program string, args ..
 		_ = cmd.Process.Kill()
 		<-ended
 		if text, _ := os.ReadFile(log.Name()); t.Failed() {
-			t.Logf("%s said:\n%s", program, text[max(0, len(text)-logTail):])
+			t.Logf("%s said:\n%s", program, text[max(0, len(text)-logTailBytes):])
 		}
 	})
 	testkit.Await(t, startTimeout, program+" listens", func() string {

@@ -17,23 +17,23 @@ import (
 	"github.com/minio/minio-go/v7/pkg/signer"
 )
 
-// Fault handles a request in place of an S3 server.
+// Fault injects a failure by handling a request instead of the S3 server. It may still forward the request to the server.
 type Fault func(w http.ResponseWriter, r *http.Request, server http.Handler)
 
-// Proxy stands before an S3 server.
+// Proxy is a reverse proxy in front of an S3 server that injects faults.
 type Proxy struct {
-	Server                // leads through the proxy
+	Server                // its URL points to the proxy
 	Uploaded atomic.Int64 // bytes in the bodies of requests
 
 	upstream http.Handler
 	fault    atomic.Pointer[Fault]
 }
 
-// NewProxy passes all requests until Set is called.
+// NewProxy starts a proxy that forwards all requests unchanged until Set is called.
 func NewProxy(t testing.TB, s Server) *Proxy {
 	target, err := url.Parse(s.URL.Endpoint)
 	must(t, err)
-	upstream := httputil.NewSingleHostReverseProxy(target) // keeps Host, which is signed
+	upstream := httputil.NewSingleHostReverseProxy(target) // keeps the Host header, which is part of the signature
 	upstream.ErrorLog = log.New(io.Discard, "", 0)
 	p := &Proxy{Server: s, upstream: upstream}
 	p.Set(nil)
@@ -86,7 +86,7 @@ func (f Fault) Every(n int64) Fault {
 	return f.When(func(*http.Request) bool { return (seen.Add(1)-1)%n == 0 })
 }
 
-// Answer answers without asking the server.
+// Answer returns a fault that sends the given response without contacting the server.
 func Answer(status int, body string) Fault {
 	return func(w http.ResponseWriter, r *http.Request, _ http.Handler) {
 		_, _ = io.Copy(io.Discard, r.Body)
@@ -95,21 +95,21 @@ func Answer(status int, body string) Fault {
 	}
 }
 
-// Refuse answers with an error of S3.
+// Refuse returns a fault that responds with an S3 error document.
 func Refuse(status int, code string) Fault {
 	return Answer(status, "<Error><Code>"+code+"</Code><Message>"+http.StatusText(status)+"</Message></Error>")
 }
 
-// Unavailable answers 503.
+// Unavailable returns a fault that responds with status 503.
 func Unavailable() Fault { return Refuse(http.StatusServiceUnavailable, "SlowDown") }
 
-// Full refuses uploads.
+// Full returns a fault that refuses uploads because the quota is exceeded.
 func Full() Fault { return Refuse(http.StatusForbidden, "QuotaExceeded").On(http.MethodPut, "") }
 
-// WrongLogin answers as to a revoked key.
+// WrongLogin returns a fault that responds as if the access key had been revoked.
 func WrongLogin() Fault { return Refuse(http.StatusForbidden, "InvalidAccessKeyId") }
 
-// Stall never answers.
+// Stall returns a fault that never responds.
 func Stall() Fault {
 	return func(_ http.ResponseWriter, r *http.Request, _ http.Handler) {
 		_, _ = io.Copy(io.Discard, r.Body)
@@ -118,7 +118,7 @@ func Stall() Fault {
 	}
 }
 
-// Paged makes the server list so many entries at a time.
+// Paged makes the server return listings in pages of the given size.
 func Paged(entries int) Fault {
 	return func(w http.ResponseWriter, r *http.Request, server http.Handler) {
 		if query := r.URL.Query(); query.Has("list-type") || query.Has("versions") {
@@ -130,18 +130,20 @@ func Paged(entries int) Fault {
 	}
 }
 
-// FlipBit changes a bit in each part of an object that is read.
+// FlipBit returns a fault that flips one bit in the response to each ranged read.
 func FlipBit() Fault {
-	return alter(func(body []byte) []byte {
+	return alterResponseBody(func(body []byte) []byte {
 		body[len(body)/2] ^= 1
 		return body
 	}).When(func(r *http.Request) bool { return r.Header.Get("Range") != "" })
 }
 
-// CutShort ends each answer halfway.
-func CutShort() Fault { return alter(func(body []byte) []byte { return body[:len(body)/2] }) }
+// CutShort returns a fault that truncates each response body to half its length.
+func CutShort() Fault {
+	return alterResponseBody(func(body []byte) []byte { return body[:len(body)/2] })
+}
 
-func alter(change func([]byte) []byte) Fault {
+func alterResponseBody(change func([]byte) []byte) Fault {
 	return func(w http.ResponseWriter, r *http.Request, server http.Handler) {
 		answer := httptest.NewRecorder()
 		server.ServeHTTP(answer, r)

@@ -11,15 +11,14 @@ import (
 	"testing"
 )
 
-// SampleSize returns the bytes that a measurement backs up. ISONOMIA_BENCH_MB sets them.
+// SampleSize returns how many bytes a benchmark backs up: 500 MB, unless ISONOMIA_BENCH_MB is set.
 func SampleSize(t testing.TB) int {
 	megabytes, err := strconv.Atoi(cmp.Or(os.Getenv("ISONOMIA_BENCH_MB"), "500"))
 	must(t, err)
 	return megabytes * 1e6
 }
 
-// WriteSample writes half of the bytes in files of about 50 kB, and half in files of 16 MB. A third does not compress;
-// the rest is like the dump of a table.
+// WriteSample fills dir with test data, half in 50 kB files and half in 16 MB files. A third is random; the rest resembles a table dump.
 func WriteSample(t testing.TB, dir string, size int) {
 	random, noise := rand.New(rand.NewPCG(1, 2)), rand.NewChaCha8([32]byte{})
 	words := strings.Fields("open paid packed shipped delivered returned refunded cancelled")

@@ -1,5 +1,4 @@
-// Package remotetest starts the servers of remotes on loopback, and puts faults between them and their clients.
-// Each ends with its test.
+// Package remotetest starts S3 and SFTP servers on loopback for tests of backup remotes, and injects faults. Each server stops when its test ends.
 package remotetest
 
 import (
@@ -26,15 +25,15 @@ import (
 
 const accessKey, secretKey = "testkey", "testsecret"
 
-// Server is a remote whose bucket or directory has not been made yet.
+// Server describes a test remote whose bucket or directory does not exist yet.
 type Server struct {
 	URL   remote.URL
 	Login remote.Login
-	// Env and Flags give the login to a command.
+	// Env and Flags pass the credentials to an isonomia command.
 	Env, Flags []string
 }
 
-// Open makes the remote and opens it.
+// Open creates the remote's bucket or directory, and opens it.
 func (s Server) Open(t testing.TB, options remote.Options) remote.Store {
 	t.Helper()
 	options.Create = !options.ReadOnly
@@ -44,12 +43,12 @@ func (s Server) Open(t testing.TB, options remote.Options) remote.Store {
 	return store
 }
 
-// Directory is a local directory.
+// Directory returns a remote in a local temporary directory.
 func Directory(t testing.TB) Server {
 	return Server{URL: remote.URL{Scheme: remote.Directory, Path: filepath.Join(t.TempDir(), "backups")}}
 }
 
-func s3At(address string) Server {
+func s3ServerAt(address string) Server {
 	return Server{
 		URL:   remote.URL{Scheme: remote.S3, Bucket: "backups", Path: "site", Endpoint: "http://" + address},
 		Login: remote.Login{AccessKey: accessKey, SecretKey: secretKey},
@@ -57,15 +56,15 @@ func s3At(address string) Server {
 	}
 }
 
-// MemoryS3 runs in the test's process. It takes any login, and has no object lock.
+// MemoryS3 starts an in-memory S3 server in the test's process. It accepts any login, and has no object lock.
 func MemoryS3(t testing.TB) Server {
 	server := httptest.NewServer(gofakes3.New(s3mem.New()).Server())
 	t.Cleanup(server.Close)
-	return s3At(server.Listener.Addr().String())
+	return s3ServerAt(server.Listener.Addr().String())
 }
 
-// SeaweedFS has versions and object lock. It is only for long tests and benchmarks. In its first 15 s it stores
-// objects in one bucket only, and lets the others wait.
+// SeaweedFS starts an S3 server with versioning and object lock, for long tests and benchmarks only. During its first 15 s it stores objects in only
+// one bucket, and requests for others wait.
 func SeaweedFS(t testing.TB) Server {
 	t.Helper()
 	dir, port := t.TempDir(), ""
@@ -73,30 +72,30 @@ func SeaweedFS(t testing.TB) Server {
 		"-master.telemetry=false", "-master.peers=none", "-master.volumeSizeLimitMB=1024", "-volume.max=200", "-volume.minFreeSpace=0",
 		"-filer.localSocket=filer.sock", "-s3.localSocket=s3.sock"}
 	for _, part := range []string{"master", "volume", "filer", "s3"} {
-		port = reservePort(t) // the last is that of S3
+		port = reservePort(t) // after the loop, port is the S3 port
 		grpc := reservePort(t)
 		args = append(args, "-"+part+".port="+port, "-"+part+".port.grpc="+grpc)
-		t.Cleanup(func() { os.Remove("/tmp/seaweedfs-" + part + "-grpc-" + grpc + ".sock") }) // no flag moves it
+		t.Cleanup(func() { os.Remove("/tmp/seaweedfs-" + part + "-grpc-" + grpc + ".sock") }) // no flag changes this socket's path
 	}
-	s := s3At(loopback + ":" + port)
-	start(t, dir, port, s.Env, condaProgram("weed"), args...)
+	s := s3ServerAt(loopback + ":" + port)
+	startServer(t, dir, port, s.Env, condaProgram("weed"), args...)
 	return s
 }
 
-// RcloneS3 is the bad provider: it ignores locks, and overwrites an object whose lock is set. It is only for long tests.
+// RcloneS3 starts an S3 server that imitates a bad provider: it ignores locks, and overwrites an object when asked to lock it. For long tests only.
 func RcloneS3(t testing.TB) Server {
 	t.Helper()
 	port := reservePort(t)
-	start(t, t.TempDir(), port, nil, condaProgram("rclone"), "serve", "s3", "--addr", loopback+":"+port, "--auth-key", accessKey+","+secretKey, t.TempDir())
-	return s3At(loopback + ":" + port)
+	startServer(t, t.TempDir(), port, nil, condaProgram("rclone"), "serve", "s3", "--addr", loopback+":"+port, "--auth-key", accessKey+","+secretKey, t.TempDir())
+	return s3ServerAt(loopback + ":" + port)
 }
 
-// RcloneSFTP takes a password, and cannot sync files. It is only for long tests.
+// RcloneSFTP starts an SFTP server that uses a password and cannot sync files. For long tests only.
 func RcloneSFTP(t testing.TB) Server {
 	t.Helper()
 	dir, port := t.TempDir(), reservePort(t)
 	host := NewKey(t)
-	start(t, dir, port, nil, condaProgram("rclone"), "serve", "sftp", "--addr", loopback+":"+port, "--user", "backup", "--pass", secretKey, "--key", host.File, t.TempDir())
+	startServer(t, dir, port, nil, condaProgram("rclone"), "serve", "sftp", "--addr", loopback+":"+port, "--user", "backup", "--pass", secretKey, "--key", host.File, t.TempDir())
 	return Server{
 		URL:   remote.URL{Scheme: remote.SFTP, User: "backup", Host: loopback + ":" + port, Path: "backups"},
 		Login: remote.Login{Password: secretKey, HostKeys: []string{host.Fingerprint}},
@@ -104,7 +103,7 @@ func RcloneSFTP(t testing.TB) Server {
 	}
 }
 
-// SSHD is OpenSSH, with an Ed25519 and an ECDSA host key. The URL's path is a local one too.
+// SSHD starts OpenSSH with an Ed25519 and an ECDSA host key. The URL's path is also valid on the local file system.
 func SSHD(t testing.TB) Server {
 	t.Helper()
 	me, err := user.Current()
@@ -118,7 +117,7 @@ func SSHD(t testing.TB) Server {
 	must(t, err)
 	dir, port := t.TempDir(), reservePort(t)
 	host, second, client := NewKey(t), writeKey(t, curve), NewKey(t)
-	start(t, dir, port, nil, "/usr/sbin/sshd", "-D", "-e", "-f", os.DevNull, "-h", host.File, "-h", second.File,
+	startServer(t, dir, port, nil, "/usr/sbin/sshd", "-D", "-e", "-f", os.DevNull, "-h", host.File, "-h", second.File,
 		"-oListenAddress="+loopback+":"+port, "-oAuthorizedKeysFile="+client.File+".pub", "-oStrictModes=no", "-oPidFile=none",
 		"-oAuthenticationMethods=publickey", "-oDisableForwarding=yes", "-oSubsystem=sftp internal-sftp", "-oForceCommand=internal-sftp")
 	return Server{
@@ -128,7 +127,7 @@ func SSHD(t testing.TB) Server {
 	}
 }
 
-// Key is an SSH key in File and File.pub.
+// Key is an SSH key pair, stored in File and File.pub.
 type Key struct{ File, Private, Public, Fingerprint string }
 
 // NewKey makes an Ed25519 key.

@@ -1,4 +1,4 @@
-// Package syncertest gives tests a real syncer, on an XFS in a file.
+// Package syncertest runs a real syncer process for tests, on an XFS file system in a loop-mounted file.
 package syncertest
 
 import (
@@ -12,10 +12,10 @@ import (
 	"github.com/isonomia-mesh/isonomia/internal/testkit"
 )
 
-// System owns the disk.
+// System is the name of the system that owns the test disk.
 const System = "shop"
 
-// Main belongs into TestMain. It does not return in a process that was started as a syncer.
+// Main must be called from TestMain. In a process that was started as a syncer, it runs the syncer and does not return.
 func Main() {
 	if len(os.Args) == 4 && os.Args[1] == syncer.Command {
 		testkit.Exit(syncer.Main(os.Args[2], os.Args[3]))
@@ -28,7 +28,7 @@ type Disk struct {
 	t              testing.TB
 }
 
-// New skips the test on a machine that cannot mount one.
+// New mounts a new XFS file system and starts its syncer. It skips the test on a machine that cannot mount one.
 func New(t testing.TB, dataDir string) *Disk {
 	testkit.NeedNamespaces(t)
 	d := &Disk{DataDir: dataDir, Mount: filepath.Join(t.TempDir(), "mount"), t: t}
@@ -36,7 +36,7 @@ func New(t testing.TB, dataDir string) *Disk {
 		testkit.Missing(t, "needs xfsprogs and a loop device: %v", err)
 	}
 	t.Cleanup(func() {
-		_ = d.run(`fsfreeze -u "$0"`) // if it is frozen
+		_ = d.run(`fsfreeze -u "$0"`) // fails unless the file system is frozen
 		d.unmount()
 	})
 	d.Ensure()
@@ -51,7 +51,7 @@ func (d *Disk) must(err error) {
 	}
 }
 
-// Ensure does what the agent does each second.
+// Ensure starts the syncer if it is not running, as the agent does periodically.
 func (d *Disk) Ensure() { d.must(syncer.Ensure(d.t.Context(), d.DataDir, System, d.Mount)) }
 
 func (d *Disk) unmount() {
@@ -64,17 +64,17 @@ func (d *Disk) unmount() {
 	})
 }
 
-// Fail loses all that was not synced.
+// Fail shuts the file system down, which loses all writes that were not synced.
 func (d *Disk) Fail() { d.must(d.run(`xfs_io -x -c shutdown "$0"`)) }
 
-// Remount ends this mount, and mounts a copy of the disk. A mount namespace of another test may keep the old one alive.
+// Remount unmounts the disk, and mounts a copy of its image, because another test's mount namespace may keep the old mount alive.
 func (d *Disk) Remount() {
 	d.unmount()
 	d.must(d.run(`cp --sparse=always "$0.img" "$0.copy" && mv "$0.copy" "$0.img" && mount -o loop,nouuid "$0.img" "$0"`))
 	d.Ensure()
 }
 
-// Hold holds or releases writes, and waits until the syncer has noticed.
+// Hold blocks or unblocks writes to the disk, and waits until the syncer has noticed.
 func (d *Disk) Hold(on bool) {
 	d.must(d.run(map[bool]string{true: `fsfreeze -f "$0"`, false: `fsfreeze -u "$0"`}[on]))
 	testkit.Await(d.t, time.Minute, "the syncer notices", func() string {

@@ -1,5 +1,5 @@
-// Package eval is the only entrance to HCL's evaluator. It counts the work of each evaluation and ends it at a limit.
-// Where the library would take quadratic time, it prepares the operands so that the library has nothing left to do.
+// Package eval wraps HCL's evaluator, and all evaluation goes through it. It counts the work of each evaluation and aborts at a limit. Where the
+// library would take quadratic time, it precomputes the operands so that the library has nothing left to do.
 package eval
 
 import (
@@ -10,27 +10,27 @@ import (
 	"github.com/zclconf/go-cty/cty"
 )
 
-// Work is counted in steps and not in time, so that all nodes reach the same verdict. A step is one value that a part
-// of an expression yields, or stepBytes of a string.
+// Work is counted in steps rather than time, so that all nodes get the same result. A step is one value that a subexpression yields, or
+// stringBytesPerStep bytes of a string.
 const (
-	maxSteps      = 2_000_000  // of one evaluation
-	maxTotalSteps = 20_000_000 // of one Budget
-	maxValueDepth = 100        // lists and maps inside each other; locals can stack them
-	maxDigits     = 1000       // of a computed number, before its point or as zeros after it
+	maxSteps      = 2_000_000  // per evaluation
+	maxTotalSteps = 20_000_000 // per Budget
+	maxValueDepth = 100        // nesting of lists and maps, which locals can build up
+	maxDigits     = 1000       // digits of a computed number before the decimal point, or leading zeros after it
 
-	// maxDeployedSteps replaces maxSteps for a stored model. It is more than any release had time for in a deploy.
+	// maxDeployedSteps replaces maxSteps for an already deployed model. It exceeds what any release could evaluate within a deploy's timeout.
 	maxDeployedSteps = 100 * maxSteps
 
-	stepBytes     = 32
-	stepPairs     = 50 // pairs of types that the library compares in the time of a step
-	fractionSteps = 16 // the library compares fractions by their decimal texts
-	errorSteps    = 4  // an error is copied at each level of its expression
-	setFactor     = 16 // the library sorts a set whenever it reads it
+	stringBytesPerStep = 32
+	typePairsPerStep   = 50 // pairs of types that the library compares in the time of one step
+	stepsPerFraction   = 16 // fractions are costly, because the library compares them as decimal text
+	stepsPerError      = 4  // errors are costly, because they are copied at each level of the expression
+	setCostFactor      = 16 // sets are costly, because the library sorts a set whenever it reads it
 )
 
 // Budget counts the steps of all evaluations of one model or one plan. The zero value is ready for use.
 type Budget struct {
-	// Unlimited leaves only the limits of each single evaluation, with maxDeployedSteps. It is for what was deployed already.
+	// Unlimited removes the limit on the total, and raises the limit per evaluation to maxDeployedSteps. It is for models that are already deployed.
 	Unlimited bool
 	spent     int
 }
@@ -38,35 +38,37 @@ type Budget struct {
 // Spend counts work that is done outside the evaluator.
 func (b *Budget) Spend(steps int) { b.spent += steps }
 
-// SpendOn counts one more use of a value.
-func (b *Budget) SpendOn(v cty.Value) error { return b.run(func(m *meter) { m.weigh(v) }) }
+// SpendOn charges the budget for one more use of the value v, according to its size.
+func (b *Budget) SpendOn(v cty.Value) error {
+	return b.runMetered(func(m *stepMeter) { m.spendOnValue(v) })
+}
 
 // Err returns an error once the budget is used up.
 func (b *Budget) Err() error {
 	if b.spent > maxTotalSteps && !b.Unlimited {
-		return exceeded("evaluating the model's expressions takes more than %d steps in total", maxTotalSteps)
+		return newLimitError("evaluating the model's expressions takes more than %d steps in total", maxTotalSteps)
 	}
 	return nil
 }
 
-// LimitError names a limit that an evaluation exceeded. It is also the Extra of the diagnostic.
+// LimitError describes a limit that an evaluation exceeded. It is also stored in the Extra field of the HCL diagnostic.
 type LimitError struct{ text string }
 
 func (e *LimitError) Error() string { return e.text }
 
-func exceeded(format string, limit int) *LimitError {
+func newLimitError(format string, limit int) *LimitError {
 	return &LimitError{fmt.Sprintf(format, limit)}
 }
 
-// meter counts the steps of one evaluation. It panics with a *LimitError, because the library's loops go on after errors.
-type meter struct{ steps, limit int }
+// stepMeter counts the steps of one evaluation. At the limit it panics with a *LimitError, because the library's loops continue after errors.
+type stepMeter struct{ steps, limit int }
 
-// run calls work with a new meter, and returns the limit that it exceeded.
-func (b *Budget) run(work func(*meter)) (err error) {
+// runMetered calls work with a new stepMeter, and returns an error if work exceeds a limit.
+func (b *Budget) runMetered(work func(*stepMeter)) (err error) {
 	if err := b.Err(); err != nil {
 		return err
 	}
-	m := &meter{limit: maxSteps}
+	m := &stepMeter{limit: maxSteps}
 	if b.Unlimited {
 		m.limit = maxDeployedSteps
 	}
@@ -85,53 +87,53 @@ func (b *Budget) run(work func(*meter)) (err error) {
 	return nil
 }
 
-func diagnose(err error, at hcl.Range) hcl.Diagnostics {
+func errorToDiagnostics(err error, at hcl.Range) hcl.Diagnostics {
 	return hcl.Diagnostics{{Severity: hcl.DiagError, Summary: err.Error(), Subject: &at, Extra: err}}
 }
 
-func (m *meter) spend(steps int) {
+func (m *stepMeter) spend(steps int) {
 	if m.steps += steps; m.steps > m.limit {
-		panic(exceeded("the expression takes more than %d steps", m.limit))
+		panic(newLimitError("the expression takes more than %d steps", m.limit))
 	}
 }
 
-// spendPairs pays in advance for a library call that compares each of n things with all others.
-func (m *meter) spendPairs(n int) { m.spend(n * n / stepPairs) }
+// spendQuadratic charges in advance for a library call that compares each of n items with all the others.
+func (m *stepMeter) spendQuadratic(n int) { m.spend(n * n / typePairsPerStep) }
 
-// weigh pays for a value, checks its depth and its numbers, and returns the steps that it cost.
-func (m *meter) weigh(v cty.Value) int {
+// spendOnValue charges for the size of a value, checks its depth and its numbers, and returns the steps charged.
+func (m *stepMeter) spendOnValue(v cty.Value) int {
 	before := m.steps
-	m.weighAt(v, 0, 1)
+	m.spendOnNestedValue(v, 0, 1)
 	return m.steps - before
 }
 
-func (m *meter) weighAt(v cty.Value, depth, factor int) {
+func (m *stepMeter) spendOnNestedValue(v cty.Value, depth, factor int) {
 	v, marks := v.Unmark()
 	m.spend(factor + len(marks))
 	switch t := v.Type(); {
 	case v.IsNull() || !v.IsKnown():
 		m.spend(typeSize(t) - 1)
 	case t == cty.String:
-		m.spend(len(v.AsString()) / stepBytes)
+		m.spend(len(v.AsString()) / stringBytesPerStep)
 	case t == cty.Number:
 		f := v.AsBigFloat()
-		if checkNumber(f); !f.IsInt() {
-			m.spend(fractionSteps)
+		if checkNumberSize(f); !f.IsInt() {
+			m.spend(stepsPerFraction)
 		}
 	case t == cty.Bool:
 	case depth == maxValueDepth:
-		panic(exceeded("the value has more than %d lists and maps inside each other", maxValueDepth))
+		panic(newLimitError("the value has more than %d lists and maps inside each other", maxValueDepth))
 	case v.LengthInt() == 0:
 		m.spend(typeSize(t) - 1)
 	default:
 		if t.IsSetType() {
-			factor *= setFactor
+			factor *= setCostFactor
 		}
 		for key, element := range v.Elements() {
 			if isMapping(t) {
-				m.spend(len(key.AsString()) / stepBytes)
+				m.spend(len(key.AsString()) / stringBytesPerStep)
 			}
-			m.weighAt(element, depth+1, factor)
+			m.spendOnNestedValue(element, depth+1, factor)
 		}
 	}
 }
@@ -146,35 +148,35 @@ func typeSize(t cty.Type) int {
 }
 
 var (
-	errDigits   = exceeded("the number is too large or too small: it has more than %d digits", maxDigits)
-	maxExponent = new(big.Int).Exp(big.NewInt(10), big.NewInt(maxDigits), nil).BitLen()
+	errTooManyDigits = newLimitError("the number is too large or too small: it has more than %d digits", maxDigits)
+	maxExponent      = new(big.Int).Exp(big.NewInt(10), big.NewInt(maxDigits), nil).BitLen()
 )
 
-// checkNumber refuses a number such as 1e99999999: adding 1 to it takes 40 MB, and printing it takes hours.
-func checkNumber(f *big.Float) {
+// checkNumberSize rejects a number such as 1e99999999: adding 1 to it takes 40 MB, and printing it takes hours.
+func checkNumberSize(f *big.Float) {
 	if exponent := f.MantExp(nil); max(exponent, -exponent) > maxExponent {
-		panic(errDigits)
+		panic(errTooManyDigits)
 	}
 }
 
-// checkNumeral is checkNumber for a value that the library is about to convert to a number.
-func checkNumeral(v cty.Value) {
-	s := text(v)
+// checkNumericString applies checkNumberSize to a string that the library is about to convert to a number.
+func checkNumericString(v cty.Value) {
+	s := stringOrEmpty(v)
 	if len(s) > maxDigits {
-		panic(errDigits)
+		panic(errTooManyDigits)
 	}
 	if n, err := cty.ParseNumberVal(s); err == nil {
-		checkNumber(n.AsBigFloat())
+		checkNumberSize(n.AsBigFloat())
 	}
 }
 
-// text returns a known string, and "" for any other value.
-func text(v cty.Value) string {
-	if v.Type() != cty.String || !present(v) {
+// stringOrEmpty returns the value of a known string, and "" for any other value.
+func stringOrEmpty(v cty.Value) string {
+	if v.Type() != cty.String || !isKnownAndNotNull(v) {
 		return ""
 	}
 	v, _ = v.Unmark()
 	return v.AsString()
 }
 
-func present(v cty.Value) bool { return v.IsKnown() && !v.IsNull() }
+func isKnownAndNotNull(v cty.Value) bool { return v.IsKnown() && !v.IsNull() }

@@ -11,7 +11,7 @@ import (
 func TestStoredModelMayHaveACostlierExpression(t *testing.T) {
 	t.Parallel()
 	const each = 100_000 // steps
-	text := cty.StringVal(strings.Repeat("x", each*stepBytes))
+	text := cty.StringVal(strings.Repeat("x", each*stringBytesPerStep))
 	for _, c := range []struct {
 		steps           int
 		stored, refused bool

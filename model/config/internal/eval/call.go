@@ -12,22 +12,22 @@ import (
 	"github.com/zclconf/go-cty/cty/function"
 )
 
-// call prepares a function call. Wrong calls are left for the library to report.
-func (m *meter) call(e hclsyntax.FunctionCallExpr, ctx *hcl.EvalContext) hcl.Expression {
-	f, ok := lookUp(e.Name, ctx)
+// prepareCall evaluates, converts and charges for the arguments of a function call. It leaves invalid calls for the library to report.
+func (m *stepMeter) prepareCall(e hclsyntax.FunctionCallExpr, ctx *hcl.EvalContext) hcl.Expression {
+	f, ok := lookUpFunction(e.Name, ctx)
 	if !ok {
 		return &e
 	}
-	args := make([]*operand, len(e.Args))
+	args := make([]*evaluatedExpr, len(e.Args))
 	for i, a := range e.Args {
-		args[i] = m.operand(a, ctx)
+		args[i] = m.evaluateOperand(a, ctx)
 	}
 	if e.ExpandFinal {
-		args, ok = m.expand(args)
+		args, ok = m.expandFinalArgument(args)
 		e.ExpandFinal = !ok
 	}
 	if ok && m.convertArguments(f, args) {
-		args = m.anticipate(e.Name, args)
+		args = m.chargeCostlyFunction(e.Name, args)
 	}
 	e.Args = make([]hclsyntax.Expression, len(args))
 	for i, a := range args {
@@ -36,7 +36,7 @@ func (m *meter) call(e hclsyntax.FunctionCallExpr, ctx *hcl.EvalContext) hcl.Exp
 	return &e
 }
 
-func lookUp(name string, ctx *hcl.EvalContext) (function.Function, bool) {
+func lookUpFunction(name string, ctx *hcl.EvalContext) (function.Function, bool) {
 	for ; ctx != nil; ctx = ctx.Parent() {
 		if f, ok := ctx.Functions[name]; ok {
 			return f, true
@@ -45,23 +45,23 @@ func lookUp(name string, ctx *hcl.EvalContext) (function.Function, bool) {
 	return function.Function{}, false
 }
 
-// expand replaces the last argument by its elements, if it is a known list.
-func (m *meter) expand(args []*operand) ([]*operand, bool) {
+// expandFinalArgument replaces the last argument with its elements, as in f(list...), if it is a known list.
+func (m *stepMeter) expandFinalArgument(args []*evaluatedExpr) ([]*evaluatedExpr, bool) {
 	last := args[len(args)-1]
 	list, marks := last.value.Unmark()
-	if last.diags.HasErrors() || !present(list) || !isSequence(list.Type()) {
+	if last.diags.HasErrors() || !isKnownAndNotNull(list) || !isSequence(list.Type()) {
 		return args, false
 	}
 	m.spend(list.LengthInt() * len(marks))
 	args = args[:len(args)-1]
 	for _, v := range list.Elements() {
-		args = append(args, &operand{Expression: last.Expression, value: v.WithMarks(marks)})
+		args = append(args, &evaluatedExpr{Expression: last.Expression, value: v.WithMarks(marks)})
 	}
 	return args, true
 }
 
-// convertArguments gives the arguments the types of their parameters, and reports whether f can be called with them.
-func (m *meter) convertArguments(f function.Function, args []*operand) bool {
+// convertArguments converts the arguments to the types of f's parameters, and reports whether f can be called with them.
+func (m *stepMeter) convertArguments(f function.Function, args []*evaluatedExpr) bool {
 	params, rest := f.Params(), f.VarParam()
 	if len(args) < len(params) || len(args) > len(params) && rest == nil {
 		return false
@@ -73,7 +73,7 @@ func (m *meter) convertArguments(f function.Function, args []*operand) bool {
 			param = &params[i]
 		}
 		if !param.AllowMarked && a.value.ContainsMarked() {
-			m.spend(len(args) / stepPairs) // the library copies all arguments for each such one
+			m.spend(len(args) / typePairsPerStep) // the library copies all arguments once for each marked argument
 		}
 		v, err := m.convert(a.value, param.Type)
 		if err == nil {
@@ -84,25 +84,25 @@ func (m *meter) convertArguments(f function.Function, args []*operand) bool {
 	return ok
 }
 
-// anticipate deals with the functions that can cost much more than the size of their arguments.
-func (m *meter) anticipate(name string, args []*operand) []*operand {
+// chargeCostlyFunction charges in advance for, or precomputes, the functions that can cost much more than the size of their arguments.
+func (m *stepMeter) chargeCostlyFunction(name string, args []*evaluatedExpr) []*evaluatedExpr {
 	switch name {
 	case "replace":
-		m.spend(strings.Count(text(args[0].value), text(args[1].value)) * len(text(args[2].value)) / stepBytes)
+		m.spend(strings.Count(stringOrEmpty(args[0].value), stringOrEmpty(args[1].value)) * len(stringOrEmpty(args[2].value)) / stringBytesPerStep)
 	case "split":
-		m.spend(strings.Count(text(args[1].value), text(args[0].value)))
+		m.spend(strings.Count(stringOrEmpty(args[1].value), stringOrEmpty(args[0].value)))
 	case "join":
 		for _, a := range args[1:] {
-			if list, _ := a.value.Unmark(); present(list) {
-				m.spend(list.LengthInt() * len(text(args[0].value)) / stepBytes)
+			if list, _ := a.value.Unmark(); isKnownAndNotNull(list) {
+				m.spend(list.LengthInt() * len(stringOrEmpty(args[0].value)) / stringBytesPerStep)
 			}
 		}
 	case "format":
-		m.anticipateFormat(args)
+		m.chargeFormatCall(args)
 	case "tonumber":
-		checkNumeral(args[0].value)
+		checkNumericString(args[0].value)
 	case "lookup":
-		if t := args[0].value.Type(); t.IsMapType() && present(args[2].value) {
+		if t := args[0].value.Type(); t.IsMapType() && isKnownAndNotNull(args[2].value) {
 			if v, err := m.convert(args[2].value, t.ElementType()); err == nil {
 				args[2].value = v
 			}
@@ -112,24 +112,24 @@ func (m *meter) anticipate(name string, args []*operand) []*operand {
 			return firstNotNull(args)
 		}
 	case "concat":
-		if !slices.ContainsFunc(args, func(a *operand) bool { return !a.value.Type().IsListType() }) && m.unifyOperands(args) {
-			return m.concatenated(args)
+		if !slices.ContainsFunc(args, func(a *evaluatedExpr) bool { return !a.value.Type().IsListType() }) && m.unifyOperands(args) {
+			return m.concatenateLists(args)
 		}
 	}
 	return args
 }
 
-// formatVerb captures the width, the precision, the argument's number and the letter.
-var formatVerb = regexp.MustCompile(`%%|%[-+# 0]*([0-9]*)(?:\.([0-9]*))?(?:\[([0-9]+)\])?([a-zA-Z])`)
+// formatVerbPattern matches a verb of format(), and captures its width, precision, argument number and letter.
+var formatVerbPattern = regexp.MustCompile(`%%|%[-+# 0]*([0-9]*)(?:\.([0-9]*))?(?:\[([0-9]+)\])?([a-zA-Z])`)
 
-func (m *meter) anticipateFormat(args []*operand) {
+func (m *stepMeter) chargeFormatCall(args []*evaluatedExpr) {
 	number := func(digits string) int {
-		n, _ := strconv.ParseInt(digits, 10, 32) // 0 for none, and the largest for too many
+		n, _ := strconv.ParseInt(digits, 10, 32) // yields 0 for an empty string, and the maximum on overflow
 		return int(n)
 	}
-	format, i := text(args[0].value), 0
+	format, i := stringOrEmpty(args[0].value), 0
 	m.spend(strings.Count(format, "%"))
-	for _, verb := range formatVerb.FindAllStringSubmatch(format, -1) {
+	for _, verb := range formatVerbPattern.FindAllStringSubmatch(format, -1) {
 		if verb[0] == "%%" {
 			continue
 		}
@@ -139,32 +139,32 @@ func (m *meter) anticipateFormat(args []*operand) {
 		if i >= len(args) {
 			return
 		}
-		m.spend(number(verb[1])/stepBytes + number(verb[2])/stepBytes)
-		m.weigh(args[i].value)
+		m.spend(number(verb[1])/stringBytesPerStep + number(verb[2])/stringBytesPerStep)
+		m.spendOnValue(args[i].value)
 		if !strings.Contains("vtsq", verb[4]) {
-			checkNumeral(args[i].value)
+			checkNumericString(args[i].value)
 		}
 	}
 }
 
-// firstNotNull reduces arguments of one type to the one that coalesce chooses, with the marks of all.
-func firstNotNull(args []*operand) []*operand {
-	first := args[max(0, slices.IndexFunc(args, func(a *operand) bool { return !a.value.IsNull() }))]
+// firstNotNull reduces arguments of one type to the one that coalesce would choose, carrying the cty marks of all arguments.
+func firstNotNull(args []*evaluatedExpr) []*evaluatedExpr {
+	first := args[max(0, slices.IndexFunc(args, func(a *evaluatedExpr) bool { return !a.value.IsNull() }))]
 	marks := make([]cty.ValueMarks, len(args))
 	for i, a := range args {
 		_, marks[i] = a.value.UnmarkDeep()
 	}
 	first.value = first.value.WithMarks(marks...)
-	return []*operand{first}
+	return []*evaluatedExpr{first}
 }
 
-// concatenated reduces known lists of one type to a single list.
-func (m *meter) concatenated(args []*operand) []*operand {
+// concatenateLists reduces known lists of one type to a single list.
+func (m *stepMeter) concatenateLists(args []*evaluatedExpr) []*evaluatedExpr {
 	var all []cty.Value
 	marks := make([]cty.ValueMarks, len(args))
 	for i, a := range args {
-		if !present(a.value) {
-			m.spendPairs(len(args))
+		if !isKnownAndNotNull(a.value) {
+			m.spendQuadratic(len(args))
 			return args
 		}
 		var list cty.Value

@@ -10,17 +10,17 @@ import (
 	"github.com/zclconf/go-cty/cty/convert"
 )
 
-// To make a list or a map, cty compares the type of each element with that of every other one. This file converts
-// element by element instead, with the same result.
+// To build a list or a map, the cty library compares the type of each element with that of every other. This file converts element by element
+// instead, with the same result in linear time.
 
-// errIrregular means that the elements have no obvious common type. The library then decides.
-var errIrregular = errors.New("the elements have no common type")
+// errNoCommonType means that the elements have no obvious common type. The conversion is then left to the cty library.
+var errNoCommonType = errors.New("the elements have no common type")
 
-// Convert is convert.Convert within the limits.
+// Convert is like cty's convert.Convert, but charges its work to the budget.
 func (b *Budget) Convert(v cty.Value, want cty.Type) (out cty.Value, err error) {
-	if limit := b.run(func(m *meter) {
+	if limit := b.runMetered(func(m *stepMeter) {
 		if out, err = m.convert(v, want); err == nil {
-			m.weigh(out)
+			m.spendOnValue(out)
 		}
 	}); limit != nil {
 		return cty.NilVal, limit
@@ -28,38 +28,38 @@ func (b *Budget) Convert(v cty.Value, want cty.Type) (out cty.Value, err error) 
 	return out, err
 }
 
-func (m *meter) convert(v cty.Value, want cty.Type) (cty.Value, error) {
+func (m *stepMeter) convert(v cty.Value, want cty.Type) (cty.Value, error) {
 	out, err := m.convertEach(v, want)
 	if err == nil {
 		return out, nil
 	}
-	if errors.Is(err, errIrregular) {
-		m.spendPairs(widest(v.Type()))
+	if errors.Is(err, errNoCommonType) {
+		m.spendQuadratic(maxTypeWidth(v.Type()))
 		return convert.Convert(v, want)
 	}
 	return cty.NilVal, err
 }
 
-func (m *meter) convertEach(v cty.Value, want cty.Type) (cty.Value, error) {
+func (m *stepMeter) convertEach(v cty.Value, want cty.Type) (cty.Value, error) {
 	if want == cty.DynamicPseudoType || v.Type().Equals(want) {
 		return v, nil
 	}
 	m.spend(1)
 	bare, marks := v.Unmark()
-	out, err := m.convertBare(bare, want)
+	out, err := m.convertUnmarked(bare, want)
 	if err != nil {
 		return cty.NilVal, err
 	}
 	return out.WithMarks(marks), nil
 }
 
-func (m *meter) convertBare(v cty.Value, want cty.Type) (cty.Value, error) {
+func (m *stepMeter) convertUnmarked(v cty.Value, want cty.Type) (cty.Value, error) {
 	switch t := v.Type(); {
 	case want == cty.Number:
-		checkNumeral(v)
-	case !present(v):
+		checkNumericString(v)
+	case !isKnownAndNotNull(v):
 		if want.HasDynamicTypes() {
-			m.spendPairs(widest(t))
+			m.spendQuadratic(maxTypeWidth(t))
 		}
 	case isMapping(t) && want.IsObjectType():
 		return m.toObject(v, want)
@@ -81,7 +81,7 @@ func (m *meter) convertBare(v cty.Value, want cty.Type) (cty.Value, error) {
 	return convert.Convert(v, want)
 }
 
-func (m *meter) toObject(v cty.Value, want cty.Type) (cty.Value, error) {
+func (m *stepMeter) toObject(v cty.Value, want cty.Type) (cty.Value, error) {
 	given, out := v.AsValueMap(), map[string]cty.Value{}
 	for _, name := range attributeNames(want) {
 		x, ok := given[name]
@@ -99,7 +99,7 @@ func (m *meter) toObject(v cty.Value, want cty.Type) (cty.Value, error) {
 	return cty.ObjectVal(out), nil
 }
 
-func (m *meter) toCollection(v cty.Value, want cty.Type) (cty.Value, error) {
+func (m *stepMeter) toCollection(v cty.Value, want cty.Type) (cty.Value, error) {
 	var names []string
 	var values []cty.Value
 	for key, x := range v.Elements() {
@@ -115,7 +115,7 @@ func (m *meter) toCollection(v cty.Value, want cty.Type) (cty.Value, error) {
 		values = append(values, x)
 	}
 	if want.HasDynamicTypes() && !m.unifyValues(values) {
-		return cty.NilVal, errIrregular
+		return cty.NilVal, errNoCommonType
 	}
 	switch {
 	case want.IsListType():
@@ -130,12 +130,12 @@ func (m *meter) toCollection(v cty.Value, want cty.Type) (cty.Value, error) {
 	return cty.MapVal(byName), nil
 }
 
-// toSet pays for elements with the same hash, which the library compares in pairs. It hashes ten digits of a number.
-func (m *meter) toSet(values []cty.Value) cty.Value {
+// toSet builds a set, and charges for hash collisions, which the library compares pairwise. The library hashes only ten digits of a number.
+func (m *stepMeter) toSet(values []cty.Value) cty.Value {
 	seen, colliding := map[string]bool{}, map[int]int{}
 	for _, v := range values {
 		v, _ = v.UnmarkDeep()
-		weight, hash := m.weigh(v), v.Hash()
+		weight, hash := m.spendOnValue(v), v.Hash()
 		m.spend(weight * colliding[hash])
 		if key := Key(v); !seen[key] {
 			seen[key] = true
@@ -145,18 +145,18 @@ func (m *meter) toSet(values []cty.Value) cty.Value {
 	return cty.SetVal(values)
 }
 
-// fewTypes is how many types the library unifies in no time.
-const fewTypes = 32
+// maxCheapUnifyTypes is the number of types that the library can unify at negligible cost.
+const maxCheapUnifyTypes = 32
 
-// unifyOperands gives large operands their common type, and reports whether it did. If not, the library will.
-func (m *meter) unifyOperands(operands []*operand) bool {
+// unifyOperands converts large operands to their common type, and reports whether it did. Otherwise the library converts them later.
+func (m *stepMeter) unifyOperands(operands []*evaluatedExpr) bool {
 	values := make([]cty.Value, len(operands))
 	for i, x := range operands {
 		values[i] = x.value
 	}
-	width := widest(cty.TupleVal(values).Type())
-	if width <= fewTypes || !m.unifyValues(values) {
-		m.spendPairs(width)
+	width := maxTypeWidth(cty.TupleVal(values).Type())
+	if width <= maxCheapUnifyTypes || !m.unifyValues(values) {
+		m.spendQuadratic(width)
 		return false
 	}
 	for i, x := range operands {
@@ -166,8 +166,8 @@ func (m *meter) unifyOperands(operands []*operand) bool {
 }
 
 // unifyValues converts the values to their common type, and reports whether it found one.
-func (m *meter) unifyValues(values []cty.Value) bool {
-	common, ok := m.unify(cty.TupleVal(values).Type().TupleElementTypes())
+func (m *stepMeter) unifyValues(values []cty.Value) bool {
+	common, ok := m.unifyTypes(cty.TupleVal(values).Type().TupleElementTypes())
 	for i := 0; ok && i < len(values); i++ {
 		var err error
 		values[i], err = m.convertEach(values[i], common)
@@ -176,8 +176,8 @@ func (m *meter) unifyValues(values []cty.Value) bool {
 	return ok
 }
 
-// unify returns the type that convert.UnifyUnsafe finds, if the types are all primitive, all lists or all maps.
-func (m *meter) unify(types []cty.Type) (cty.Type, bool) {
+// unifyTypes returns the type that convert.UnifyUnsafe finds, if the types are all primitive, all lists or all maps.
+func (m *stepMeter) unifyTypes(types []cty.Type) (cty.Type, bool) {
 	if len(types) == 0 {
 		return cty.NilType, false
 	}
@@ -207,39 +207,39 @@ func (m *meter) unify(types []cty.Type) (cty.Type, bool) {
 		}
 		return cty.Object(attributes), ok
 	case all(func(t cty.Type) bool { return t.IsTupleType() || t.IsListType() }):
-		element, ok := m.unify(elementTypes(types...))
+		element, ok := m.unifyTypes(elementTypes(types...))
 		return cty.List(element), ok
 	case all(isMapping):
-		element, ok := m.unify(elementTypes(types...))
+		element, ok := m.unifyTypes(elementTypes(types...))
 		return cty.Map(element), ok
 	}
 	return cty.NilType, false
 }
 
 // unifyColumns unifies the first elements of tuples or objects of one shape, then the second ones, and so on.
-func (m *meter) unifyColumns(types []cty.Type) (common []cty.Type, ok bool) {
+func (m *stepMeter) unifyColumns(types []cty.Type) (common []cty.Type, ok bool) {
 	cells := elementTypes(types...)
 	common, column := make([]cty.Type, len(cells)/len(types)), make([]cty.Type, len(types))
 	for i := range common {
 		for row := range column {
 			column[row] = cells[row*len(common)+i]
 		}
-		if common[i], ok = m.unify(column); !ok {
+		if common[i], ok = m.unifyTypes(column); !ok {
 			return common, false
 		}
 	}
 	return common, true
 }
 
-// widest returns the largest number of types at one depth of t: the most that the library may compare with each other.
-func widest(t cty.Type) (n int) {
+// maxTypeWidth returns the largest number of types at any one depth of t, which bounds how many types the library compares with each other.
+func maxTypeWidth(t cty.Type) (n int) {
 	for level := elementTypes(t); len(level) > 0; level = elementTypes(level...) {
 		n = max(n, len(level))
 	}
 	return n
 }
 
-// elementTypes returns the types directly inside the given ones; those of an object by name.
+// elementTypes returns the types nested directly inside the given types. An object's attribute types are sorted by name.
 func elementTypes(types ...cty.Type) (inner []cty.Type) {
 	for _, t := range types {
 		switch {

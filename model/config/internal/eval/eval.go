@@ -6,154 +6,154 @@ import (
 	"github.com/zclconf/go-cty/cty"
 )
 
-// Evaluate is e.Value within the limits.
+// Evaluate is like e.Value, but charges its work to the budget and fails at a limit.
 func (b *Budget) Evaluate(e hcl.Expression, ctx *hcl.EvalContext) (v cty.Value, diags hcl.Diagnostics) {
-	if err := b.run(func(m *meter) { v, diags = m.value(e, ctx) }); err != nil {
-		return cty.DynamicVal, diagnose(err, e.Range())
+	if err := b.runMetered(func(m *stepMeter) { v, diags = m.evaluate(e, ctx) }); err != nil {
+		return cty.DynamicVal, errorToDiagnostics(err, e.Range())
 	}
 	return v, diags
 }
 
-// metered is a part of an expression that the library evaluates through a meter.
-type metered struct {
+// meteredExpr wraps a subexpression so that its evaluation is charged to a stepMeter.
+type meteredExpr struct {
 	hclsyntax.Expression
-	m *meter
+	m *stepMeter
 }
 
-func (e metered) Value(ctx *hcl.EvalContext) (cty.Value, hcl.Diagnostics) {
-	return e.m.value(e.Expression, ctx)
+func (e meteredExpr) Value(ctx *hcl.EvalContext) (cty.Value, hcl.Diagnostics) {
+	return e.m.evaluate(e.Expression, ctx)
 }
 
-func (m *meter) wrap(e hclsyntax.Expression) hclsyntax.Expression {
+func (m *stepMeter) wrapExpr(e hclsyntax.Expression) hclsyntax.Expression {
 	if e == nil {
 		return nil
 	}
-	return metered{e, m}
+	return meteredExpr{e, m}
 }
 
-func (m *meter) wrapAll(list []hclsyntax.Expression) []hclsyntax.Expression {
+func (m *stepMeter) wrapExprs(list []hclsyntax.Expression) []hclsyntax.Expression {
 	out := make([]hclsyntax.Expression, len(list))
 	for i, e := range list {
-		out[i] = m.wrap(e)
+		out[i] = m.wrapExpr(e)
 	}
 	return out
 }
 
-// operand is a part of an expression that was evaluated in advance.
-type operand struct {
+// evaluatedExpr is a subexpression whose value was computed in advance.
+type evaluatedExpr struct {
 	hclsyntax.Expression
 	value cty.Value
 	diags hcl.Diagnostics
 }
 
-func (e *operand) Value(*hcl.EvalContext) (cty.Value, hcl.Diagnostics) { return e.value, e.diags }
+func (e *evaluatedExpr) Value(*hcl.EvalContext) (cty.Value, hcl.Diagnostics) { return e.value, e.diags }
 
-func (m *meter) operand(e hclsyntax.Expression, ctx *hcl.EvalContext) *operand {
-	v, diags := m.value(e, ctx)
-	return &operand{e, v, diags}
+func (m *stepMeter) evaluateOperand(e hclsyntax.Expression, ctx *hcl.EvalContext) *evaluatedExpr {
+	v, diags := m.evaluate(e, ctx)
+	return &evaluatedExpr{e, v, diags}
 }
 
-// collection evaluates the operand of an index. Only the element that is taken is paid for.
-func (m *meter) collection(e hclsyntax.Expression, ctx *hcl.EvalContext) *operand {
-	v, diags := m.prepare(e, ctx).Value(ctx)
-	return &operand{e, v, diags}
+// evaluateCollection evaluates the collection in an index expression without charging for its size. Only the selected element is charged.
+func (m *stepMeter) evaluateCollection(e hclsyntax.Expression, ctx *hcl.EvalContext) *evaluatedExpr {
+	v, diags := m.instrument(e, ctx).Value(ctx)
+	return &evaluatedExpr{e, v, diags}
 }
 
-func (m *meter) value(e hcl.Expression, ctx *hcl.EvalContext) (cty.Value, hcl.Diagnostics) {
-	v, diags := m.prepare(e, ctx).Value(ctx)
-	m.weigh(v)
-	m.spend(errorSteps * len(diags))
+func (m *stepMeter) evaluate(e hcl.Expression, ctx *hcl.EvalContext) (cty.Value, hcl.Diagnostics) {
+	v, diags := m.instrument(e, ctx).Value(ctx)
+	m.spendOnValue(v)
+	m.spend(stepsPerError * len(diags))
 	return v, diags
 }
 
-// prepare returns a copy of a node whose children are metered. The tree itself is shared between evaluations.
-func (m *meter) prepare(e hcl.Expression, ctx *hcl.EvalContext) hcl.Expression {
+// instrument returns a copy of a syntax node whose children are metered. The original tree is shared between evaluations, so it is not modified.
+func (m *stepMeter) instrument(e hcl.Expression, ctx *hcl.EvalContext) hcl.Expression {
 	switch e := e.(type) {
 	case *hclsyntax.ParenthesesExpr:
 		m.spend(1)
-		return m.prepare(e.Expression, ctx)
+		return m.instrument(e.Expression, ctx)
 	case *hclsyntax.TemplateWrapExpr:
 		m.spend(1)
-		return m.prepare(e.Wrapped, ctx)
+		return m.instrument(e.Wrapped, ctx)
 	case *hclsyntax.TemplateExpr:
 		if !e.IsStringLiteral() {
-			return &hclsyntax.TemplateExpr{Parts: m.wrapAll(e.Parts), SrcRange: e.SrcRange}
+			return &hclsyntax.TemplateExpr{Parts: m.wrapExprs(e.Parts), SrcRange: e.SrcRange}
 		}
 	case *hclsyntax.TemplateJoinExpr:
-		return &hclsyntax.TemplateJoinExpr{Tuple: m.wrap(e.Tuple)}
+		return &hclsyntax.TemplateJoinExpr{Tuple: m.wrapExpr(e.Tuple)}
 	case *hclsyntax.TupleConsExpr:
 		c := *e
-		c.Exprs = m.wrapAll(e.Exprs)
+		c.Exprs = m.wrapExprs(e.Exprs)
 		return &c
 	case *hclsyntax.ObjectConsExpr:
 		c := *e
 		c.Items = make([]hclsyntax.ObjectConsItem, len(e.Items))
 		for i, item := range e.Items {
-			c.Items[i] = hclsyntax.ObjectConsItem{KeyExpr: m.wrap(item.KeyExpr), ValueExpr: m.wrap(item.ValueExpr)}
+			c.Items[i] = hclsyntax.ObjectConsItem{KeyExpr: m.wrapExpr(item.KeyExpr), ValueExpr: m.wrapExpr(item.ValueExpr)}
 		}
 		return &c
 	case *hclsyntax.ObjectConsKeyExpr:
 		switch e.Wrapped.(type) {
-		case *hclsyntax.ScopeTraversalExpr, *hclsyntax.LiteralValueExpr: // may be a bare name
+		case *hclsyntax.ScopeTraversalExpr, *hclsyntax.LiteralValueExpr: // leave the key unwrapped, because it may be a bare name
 		default:
-			return m.prepare(e.Wrapped, ctx)
+			return m.instrument(e.Wrapped, ctx)
 		}
 	case *hclsyntax.ForExpr:
 		c := *e
-		c.CollExpr, c.KeyExpr, c.ValExpr, c.CondExpr = m.wrap(e.CollExpr), m.wrap(e.KeyExpr), m.wrap(e.ValExpr), m.wrap(e.CondExpr)
+		c.CollExpr, c.KeyExpr, c.ValExpr, c.CondExpr = m.wrapExpr(e.CollExpr), m.wrapExpr(e.KeyExpr), m.wrapExpr(e.ValExpr), m.wrapExpr(e.CondExpr)
 		return &c
 	case *hclsyntax.SplatExpr:
 		c := *e
-		c.Source, c.Each = m.wrap(e.Source), m.wrap(e.Each)
+		c.Source, c.Each = m.wrapExpr(e.Source), m.wrapExpr(e.Each)
 		return &c
 	case *hclsyntax.ScopeTraversalExpr:
 		root, _ := e.Traversal[:1].TraverseAbs(ctx)
-		m.checkKeys(root, e.Traversal[1:])
+		m.checkIndexKeys(root, e.Traversal[1:])
 	case *hclsyntax.RelativeTraversalExpr:
-		c, source := *e, m.collection(e.Source, ctx)
-		m.checkKeys(source.value, e.Traversal)
+		c, source := *e, m.evaluateCollection(e.Source, ctx)
+		m.checkIndexKeys(source.value, e.Traversal)
 		c.Source = source
 		return &c
 	case *hclsyntax.IndexExpr:
-		c, source, key := *e, m.collection(e.Collection, ctx), m.operand(e.Key, ctx)
-		m.checkKeys(source.value, hcl.Traversal{hcl.TraverseIndex{Key: key.value}})
+		c, source, key := *e, m.evaluateCollection(e.Collection, ctx), m.evaluateOperand(e.Key, ctx)
+		m.checkIndexKeys(source.value, hcl.Traversal{hcl.TraverseIndex{Key: key.value}})
 		c.Collection, c.Key = source, key
 		return &c
 	case *hclsyntax.UnaryOpExpr:
 		c := *e
-		c.Val = m.operandOf(e.Op, e.Val, ctx)
+		c.Val = m.evaluateOperatorOperand(e.Op, e.Val, ctx)
 		return &c
 	case *hclsyntax.BinaryOpExpr:
 		c := *e
-		c.LHS, c.RHS = m.operandOf(e.Op, e.LHS, ctx), m.operandOf(e.Op, e.RHS, ctx)
+		c.LHS, c.RHS = m.evaluateOperatorOperand(e.Op, e.LHS, ctx), m.evaluateOperatorOperand(e.Op, e.RHS, ctx)
 		return &c
 	case *hclsyntax.ConditionalExpr:
-		c, yes, no := *e, m.operand(e.TrueResult, ctx), m.operand(e.FalseResult, ctx)
+		c, yes, no := *e, m.evaluateOperand(e.TrueResult, ctx), m.evaluateOperand(e.FalseResult, ctx)
 		if yes.value.Type() != cty.DynamicPseudoType && no.value.Type() != cty.DynamicPseudoType {
-			m.unifyOperands([]*operand{yes, no})
+			m.unifyOperands([]*evaluatedExpr{yes, no})
 		}
-		c.Condition, c.TrueResult, c.FalseResult = m.wrap(e.Condition), yes, no
+		c.Condition, c.TrueResult, c.FalseResult = m.wrapExpr(e.Condition), yes, no
 		return &c
 	case *hclsyntax.FunctionCallExpr:
-		return m.call(*e, ctx)
+		return m.prepareCall(*e, ctx)
 	}
 	return e
 }
 
-func (m *meter) operandOf(op *hclsyntax.Operation, e hclsyntax.Expression, ctx *hcl.EvalContext) *operand {
-	x := m.operand(e, ctx)
+func (m *stepMeter) evaluateOperatorOperand(op *hclsyntax.Operation, e hclsyntax.Expression, ctx *hcl.EvalContext) *evaluatedExpr {
+	x := m.evaluateOperand(e, ctx)
 	if op.Impl.Params()[0].Type == cty.Number {
-		checkNumeral(x.value)
+		checkNumericString(x.value)
 	}
 	return x
 }
 
-// checkKeys checks the strings that a traversal of v uses as indexes of lists.
-func (m *meter) checkKeys(v cty.Value, steps hcl.Traversal) {
+// checkIndexKeys checks the size of the numeric strings that a traversal of v uses as list indexes.
+func (m *stepMeter) checkIndexKeys(v cty.Value, steps hcl.Traversal) {
 	m.spend(len(steps))
 	for i, step := range steps {
 		if index, ok := step.(hcl.TraverseIndex); ok && isSequence(v.Type()) {
-			checkNumeral(index.Key)
+			checkNumericString(index.Key)
 		}
 		if i < len(steps)-1 {
 			v, _ = step.TraversalStep(v)

@@ -11,7 +11,7 @@ func Key(v cty.Value) string { return string(appendKey(nil, v)) }
 
 func appendKey(key []byte, v cty.Value) []byte {
 	switch t := v.Type(); {
-	case !present(v):
+	case !isKnownAndNotNull(v):
 		return append(key, '~')
 	case t == cty.String:
 		return strconv.AppendQuote(key, v.AsString())

@@ -13,8 +13,8 @@ import (
 	"github.com/zclconf/go-cty/cty/gocty"
 )
 
-// Type reads a type constraint. In e, it replaces the default of each optional(TYPE, DEFAULT) by its value, because the
-// library would evaluate and convert that without limits.
+// Type parses a type constraint. It first replaces each DEFAULT of optional(TYPE, DEFAULT) in e with its value, because the library would evaluate
+// and convert the default without limits.
 func (b *Budget) Type(e hclsyntax.Expression) (cty.Type, *typeexpr.Defaults, hcl.Diagnostics) {
 	var optional []*hclsyntax.FunctionCallExpr
 	_ = hclsyntax.VisitAll(e, func(n hclsyntax.Node) hcl.Diagnostics {
@@ -23,11 +23,11 @@ func (b *Budget) Type(e hclsyntax.Expression) (cty.Type, *typeexpr.Defaults, hcl
 		}
 		return nil
 	})
-	for _, call := range slices.Backward(optional) { // inner ones first
+	for _, call := range slices.Backward(optional) { // innermost calls first
 		t, _, diags := typeexpr.TypeConstraintWithDefaults(call.Args[0])
 		var v cty.Value
 		if !diags.HasErrors() {
-			v, diags = b.constant(call.Args[1], t)
+			v, diags = b.evaluateConstant(call.Args[1], t)
 		}
 		if diags.HasErrors() {
 			return cty.DynamicPseudoType, nil, diags
@@ -37,8 +37,8 @@ func (b *Budget) Type(e hclsyntax.Expression) (cty.Type, *typeexpr.Defaults, hcl
 	return typeexpr.TypeConstraintWithDefaults(e)
 }
 
-// constant evaluates an expression without variables and functions to a value of type t.
-func (b *Budget) constant(e hcl.Expression, t cty.Type) (cty.Value, hcl.Diagnostics) {
+// evaluateConstant evaluates an expression without variables or functions, and converts the result to type t.
+func (b *Budget) evaluateConstant(e hcl.Expression, t cty.Type) (cty.Value, hcl.Diagnostics) {
 	v, diags := b.Evaluate(e, nil)
 	if diags.HasErrors() {
 		return v, diags
@@ -50,39 +50,39 @@ func (b *Budget) constant(e hcl.Expression, t cty.Type) (cty.Value, hcl.Diagnost
 	return v, nil
 }
 
-// WithDefaults is d.Apply within the limits, for a value without marks.
+// WithDefaults is like d.Apply, but charges its work to the budget. v must have no cty marks.
 func (b *Budget) WithDefaults(v cty.Value, d *typeexpr.Defaults) (out cty.Value, err error) {
-	err = b.run(func(m *meter) {
-		m.anticipateDefaults(v, d)
+	err = b.runMetered(func(m *stepMeter) {
+		m.chargeForDefaults(v, d)
 		out = d.Apply(v)
 	})
 	return out, err
 }
 
-func (m *meter) anticipateDefaults(v cty.Value, d *typeexpr.Defaults) {
-	if d == nil || !present(v) || !v.CanIterateElements() {
+func (m *stepMeter) chargeForDefaults(v cty.Value, d *typeexpr.Defaults) {
+	if d == nil || !isKnownAndNotNull(v) || !v.CanIterateElements() {
 		return
 	}
 	if v.Type().IsCollectionType() {
-		m.spendPairs(v.LengthInt())
+		m.spendQuadratic(v.LengthInt())
 	}
 	for name, fallback := range d.DefaultValues {
-		m.weigh(fallback)
-		m.anticipateDefaults(fallback, d.Children[name])
+		m.spendOnValue(fallback)
+		m.chargeForDefaults(fallback, d.Children[name])
 	}
 	for key, element := range v.Elements() {
 		name := ""
 		switch {
 		case d.Type.IsObjectType():
-			name = text(key)
+			name = stringOrEmpty(key)
 		case d.Type.IsTupleType():
 			name = Key(key)
 		}
-		m.anticipateDefaults(element, d.Children[name])
+		m.chargeForDefaults(element, d.Children[name])
 	}
 }
 
-// Decode is gohcl.DecodeBody within the limits, for a pointer to a struct whose fields are all attributes.
+// Decode is like gohcl.DecodeBody, but charges its work to the budget. into must point to a struct whose fields are all attributes.
 func (b *Budget) Decode(body hcl.Body, into any) hcl.Diagnostics {
 	schema, _ := gohcl.ImpliedBodySchema(into)
 	content, diags := body.Content(schema)
@@ -94,10 +94,10 @@ func (b *Budget) Decode(body hcl.Body, into any) hcl.Diagnostics {
 		}
 		t, err := gocty.ImpliedType(target.Interface())
 		if err != nil {
-			return diagnose(err, a.Range)
+			return errorToDiagnostics(err, a.Range)
 		}
 		var v cty.Value
-		if v, diags = b.constant(a.Expr, t); !diags.HasErrors() {
+		if v, diags = b.evaluateConstant(a.Expr, t); !diags.HasErrors() {
 			diags = gohcl.DecodeExpression(hcl.StaticExpr(v, a.Expr.Range()), nil, target.Addr().Interface())
 		}
 	}

@@ -18,33 +18,33 @@ import (
 	"github.com/isonomia-mesh/isonomia/internal/text/textfile"
 )
 
-// refresh brings the certificate up to date. If that fails, the former one stays in use.
-func (l *listener) refresh(ctx context.Context, now time.Time) error {
+// refreshCertificate reloads or renews the listener's certificate if needed. After an error, the previous certificate stays in use.
+func (l *apiListener) refreshCertificate(ctx context.Context, now time.Time) error {
 	if l.CertFile != "" {
-		return l.load(l.CertFile, l.KeyFile, now)
+		return l.loadCertificate(l.CertFile, l.KeyFile, now)
 	}
 	if l.cert.Load() == nil {
-		_ = l.load(l.File, l.File, now) // otherwise it is replaced
+		_ = l.loadCertificate(l.File, l.File, now) // if the saved certificate cannot be loaded, a new one is requested below
 	}
 	s := l.State()
 	node, member := s.Nodes.Get(l.Node)
-	names := l.namesOf(node)
-	if cert := l.cert.Load(); !member || cert != nil && isCurrent(cert.Leaf, authorityName(s.Cluster, node.Role()), names, now) {
+	names := l.certificateNames(node)
+	if cert := l.cert.Load(); !member || cert != nil && isCertificateCurrent(cert.Leaf, authorityName(s.Cluster, node.Role()), names, now) {
 		return nil
 	}
-	return l.renew(ctx, names)
+	return l.renewCertificate(ctx, names)
 }
 
-func isCurrent(leaf *x509.Certificate, issuer string, names []string, now time.Time) bool {
+func isCertificateCurrent(leaf *x509.Certificate, issuer string, names []string, now time.Time) bool {
 	has := slices.Clone(leaf.DNSNames)
 	for _, ip := range leaf.IPAddresses {
 		has = append(has, ip.String())
 	}
 	slices.Sort(has)
-	return leaf.Issuer.CommonName == issuer && slices.Equal(has, names) && now.After(leaf.NotBefore) && leaf.NotAfter.Sub(now) > leafLife/2
+	return leaf.Issuer.CommonName == issuer && slices.Equal(has, names) && now.After(leaf.NotBefore) && leaf.NotAfter.Sub(now) > certificateLifetime/2
 }
 
-func (l *listener) load(certFile, keyFile string, now time.Time) error {
+func (l *apiListener) loadCertificate(certFile, keyFile string, now time.Time) error {
 	chain, chainErr := textfile.ReadFile(certFile, textfile.MaxSetting)
 	key, keyErr := textfile.ReadFile(keyFile, textfile.MaxSetting)
 	if err := cmp.Or(chainErr, keyErr); err != nil {
@@ -66,8 +66,8 @@ func (l *listener) load(certFile, keyFile string, now time.Time) error {
 	return nil
 }
 
-// renew has a new key signed. It stores both, for a start at which no manager answers.
-func (l *listener) renew(ctx context.Context, names []string) error {
+// renewCertificate generates a key and has a manager sign it. It saves both, so that the agent can start while no manager answers.
+func (l *apiListener) renewCertificate(ctx context.Context, names []string) error {
 	key, err := ecdsa.GenerateKey(elliptic.P256(), rand.Reader)
 	if err != nil {
 		return err

@@ -17,15 +17,15 @@ import (
 )
 
 // certified returns the listener of m1, a manager, or w1, a worker.
-func certified(t *testing.T, node string) *listener {
+func certified(t *testing.T, node string) *apiListener {
 	t.Helper()
 	s := &state.State{Cluster: state.Cluster{CA: []byte("ca"), Created: time.Unix(1e9, 0)}}
 	s.Nodes = s.Nodes.Set("m1", state.Node{Name: "m1", Server: true}).Set("w1", state.Node{Name: "w1"})
 	issuer := Issuer{Node: node, State: func() *state.State { return s }, Leader: func() string { return "" },
 		Keys: func(c state.Cluster) ([][]byte, error) { return [][]byte{c.CA}, nil }}
-	l := &listener{Config: Config{Settings: Settings{Listen: ":7443", Names: []string{"M1", "2001:db8:0::1"}}, Node: node,
+	l := &apiListener{Config: Config{Settings: Settings{Listen: ":7443", Names: []string{"M1", "2001:db8:0::1"}}, Node: node,
 		File: filepath.Join(t.TempDir(), "https.pem"), State: issuer.State, Sign: issuer.Sign}}
-	testkit.Check(t, l.refresh(t.Context(), time.Now()))
+	testkit.Check(t, l.refreshCertificate(t.Context(), time.Now()))
 	return l
 }
 
@@ -58,10 +58,10 @@ func TestRenewal(t *testing.T) {
 	l, now := certified(t, "m1"), time.Now()
 	renews := func(at time.Time) bool {
 		before := l.cert.Load()
-		testkit.Check(t, l.refresh(t.Context(), at))
+		testkit.Check(t, l.refreshCertificate(t.Context(), at))
 		return l.cert.Load() != before
 	}
-	if renews(now) || !renews(now.Add(leafLife*2/3)) {
+	if renews(now) || !renews(now.Add(certificateLifetime*2/3)) {
 		t.Error("not renewed at half of its life")
 	}
 	if l.Names = nil; !renews(now) {
@@ -70,9 +70,9 @@ func TestRenewal(t *testing.T) {
 	if l.State().Cluster.CA = []byte("new"); !renews(now) {
 		t.Error("not renewed for a new CA")
 	}
-	alone := &listener{Config: l.Config}
+	alone := &apiListener{Config: l.Config}
 	alone.Sign = func(context.Context, Request) (Answer, error) { return Answer{}, errors.New("no manager") }
-	if err := alone.refresh(t.Context(), now); err != nil || !alone.cert.Load().Leaf.Equal(l.cert.Load().Leaf) {
+	if err := alone.refreshCertificate(t.Context(), now); err != nil || !alone.cert.Load().Leaf.Equal(l.cert.Load().Leaf) {
 		t.Errorf("a restart does not find the certificate: %v", err)
 	}
 }
@@ -80,7 +80,7 @@ func TestRenewal(t *testing.T) {
 func TestOwnCertificateIsReloaded(t *testing.T) {
 	t.Parallel()
 	dir := t.TempDir()
-	l := &listener{Config: Config{Settings: Settings{CertFile: filepath.Join(dir, "cert"), KeyFile: filepath.Join(dir, "key")}}}
+	l := &apiListener{Config: Config{Settings: Settings{CertFile: filepath.Join(dir, "cert"), KeyFile: filepath.Join(dir, "key")}}}
 	first, second := certified(t, "m1").File, certified(t, "w1").File
 	for i, step := range []struct {
 		from, to, serves string
@@ -88,7 +88,7 @@ func TestOwnCertificateIsReloaded(t *testing.T) {
 	}{{first, l.CertFile, "", true}, {first, l.KeyFile, "m1", false}, {second, l.CertFile, "m1", true}, {second, l.KeyFile, "w1", false}} {
 		_ = os.Remove(step.to)
 		testkit.Check(t, os.Symlink(step.from, step.to))
-		serves, err := "", l.refresh(t.Context(), time.Now())
+		serves, err := "", l.refreshCertificate(t.Context(), time.Now())
 		if cert := l.cert.Load(); cert != nil {
 			serves = cert.Leaf.Subject.CommonName
 		}
@@ -96,7 +96,7 @@ func TestOwnCertificateIsReloaded(t *testing.T) {
 			t.Errorf("step %d serves %q: %v", i, serves, err)
 		}
 	}
-	if l.refresh(t.Context(), time.Now().Add(2*leafLife)) == nil {
+	if l.refreshCertificate(t.Context(), time.Now().Add(2*certificateLifetime)) == nil {
 		t.Error("the expiry is not reported")
 	}
 }

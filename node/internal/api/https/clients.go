@@ -6,11 +6,11 @@ import (
 	"sync"
 )
 
-// ipv6Client is the prefix length of the addresses that one machine can choose from.
-const ipv6Client = 64
+// ipv6ClientPrefixBits is the size of the IPv6 network that counts as one client, because one machine can use all its addresses.
+const ipv6ClientPrefixBits = 64
 
-// clientLimit is a listener that closes a new connection if its client has too many.
-type clientLimit struct {
+// perClientLimitListener closes a new connection if its client already has too many.
+type perClientLimitListener struct {
 	net.Listener
 	limit int
 
@@ -18,32 +18,32 @@ type clientLimit struct {
 	open map[netip.Prefix]int
 }
 
-func limitClients(l net.Listener, limit int) *clientLimit {
-	return &clientLimit{Listener: l, limit: limit, open: map[netip.Prefix]int{}}
+func limitClients(l net.Listener, limit int) *perClientLimitListener {
+	return &perClientLimitListener{Listener: l, limit: limit, open: map[netip.Prefix]int{}}
 }
 
-func clientOf(remote string) netip.Prefix {
-	from, _ := netip.ParseAddrPort(remote) // all without an IP address are one client
+func clientNetwork(remote string) netip.Prefix {
+	from, _ := netip.ParseAddrPort(remote) // all peers without an IP address count as one client
 	ip := from.Addr().Unmap()
-	return netip.PrefixFrom(ip, min(ip.BitLen(), ipv6Client)).Masked()
+	return netip.PrefixFrom(ip, min(ip.BitLen(), ipv6ClientPrefixBits)).Masked()
 }
 
-func (l *clientLimit) Accept() (net.Conn, error) {
+func (l *perClientLimitListener) Accept() (net.Conn, error) {
 	for {
 		accepted, err := l.Listener.Accept()
 		if err != nil {
 			return nil, err
 		}
-		client := clientOf(accepted.RemoteAddr().String())
-		c := &countedConn{accepted, sync.OnceFunc(func() { l.count(client, -1) })}
-		if l.count(client, 1) <= l.limit {
+		client := clientNetwork(accepted.RemoteAddr().String())
+		c := &countedConn{accepted, sync.OnceFunc(func() { l.addOpenConns(client, -1) })}
+		if l.addOpenConns(client, 1) <= l.limit {
 			return c, nil
 		}
 		_ = c.Close()
 	}
 }
 
-func (l *clientLimit) count(client netip.Prefix, more int) int {
+func (l *perClientLimitListener) addOpenConns(client netip.Prefix, more int) int {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	if l.open[client] += more; l.open[client] == 0 {

@@ -1,5 +1,5 @@
-// Package https is an agent's optional HTTPS listener: its certificates, and the API tokens of its callers. Package web
-// has the guards for browsers, and package access the rights.
+// Package https is an agent's optional HTTPS listener for the API. It manages the listener's certificate, and checks the callers' API tokens. Package
+// web has the protections for browsers, and package access the permissions.
 package https
 
 import (
@@ -26,58 +26,58 @@ import (
 )
 
 const (
-	eventKind      = "https"
-	maxConnections = 512                    // more wait, so that the agent keeps its file descriptors
-	maxPerClient   = 128                    // more are closed, so that one client leaves room for others
-	firstLook      = 50 * time.Millisecond  // a new node soon learns that it is a member
-	lookEvery      = 5 * time.Second        // at the certificate, and at a busy port
-	recheckEvery   = 500 * time.Millisecond // the token of an open request
-	catchUpWithin  = 2 * time.Second
-	catchUpPause   = 50 * time.Millisecond // bounds the questions to the leader that strangers can cause
+	eventKind            = "https"
+	maxConnections       = 512                    // further connections wait, so that the agent does not run out of file descriptors
+	maxConnsPerClient    = 128                    // further connections are closed, so that one client leaves room for others
+	firstCheckDelay      = 50 * time.Millisecond  // short, because a new node soon learns that it is a member
+	checkInterval        = 5 * time.Second        // how often to check the certificate, and to retry a busy port
+	tokenRecheckInterval = 500 * time.Millisecond // how often the token of a running request is validated again
+	catchUpTimeout       = 2 * time.Second
+	catchUpPause         = 50 * time.Millisecond // limits the reads from the leader that requests with unknown tokens can cause
 )
 
-// Config is what Run needs.
+// Config holds the settings and dependencies of Run.
 type Config struct {
 	Settings
-	Node     string // its id
-	File     string // keeps the cluster's certificate and its key
+	Node     string // this node's id
+	File     string // path at which the cluster-signed certificate and its key are saved
 	API      http.Handler
 	State    func() *state.State
-	Read     func(context.Context) (*state.State, error) // makes State as new as the leader's
+	Read     func(context.Context) (*state.State, error) // waits until State is as new as the leader's
 	Sign     func(context.Context, Request) (Answer, error)
 	Emit     func(api.Event)
-	Report   func(health.Listener) // after each look
+	Report   func(health.Listener) // called after each check of the listener
 	ErrorLog *log.Logger
 }
 
-type listener struct {
+type apiListener struct {
 	Config
 	cert    atomic.Pointer[tls.Certificate]
-	loaded  []byte // the files from which cert came
+	loaded  []byte // the content of the files from which cert was loaded
 	serving atomic.Bool
 	catchUp wait.Coalesced[*state.State]
 }
 
-// Run serves until ctx ends. Services must not suffer from a busy port or a bad certificate, so it only reports those.
+// Run serves HTTPS until ctx ends. A busy port or a bad certificate is only reported and retried, because it must not affect the node's services.
 func Run(ctx context.Context, cfg Config) {
-	l := &listener{Config: cfg}
+	l := &apiListener{Config: cfg}
 	var server sync.WaitGroup
 	defer server.Wait()
-	pause := wait.Backoff{First: firstLook, Most: lookEvery}
+	pause := wait.Backoff{First: firstCheckDelay, Most: checkInterval}
 	for reported := ""; ctx.Err() == nil; wait.For(ctx, pause.Next()) {
-		err := l.refresh(ctx, time.Now())
+		err := l.refreshCertificate(ctx, time.Now())
 		if l.cert.Load() != nil && !l.serving.Load() {
 			err = l.listen(ctx, &server)
 		}
-		l.Report(l.condition(err))
-		if status := l.status(err); status != reported && status != "" && ctx.Err() == nil {
+		l.Report(l.healthReport(err))
+		if status := l.statusMessage(err); status != reported && status != "" && ctx.Err() == nil {
 			reported = status
 			l.Emit(api.Event{Kind: eventKind, Message: status})
 		}
 	}
 }
 
-func (l *listener) condition(err error) health.Listener {
+func (l *apiListener) healthReport(err error) health.Listener {
 	c := health.Listener{Serving: l.serving.Load()}
 	if err != nil {
 		c.Fault = err.Error()
@@ -88,7 +88,7 @@ func (l *listener) condition(err error) health.Listener {
 	return c
 }
 
-func (l *listener) status(err error) string {
+func (l *apiListener) statusMessage(err error) string {
 	switch serving := l.serving.Load(); {
 	case serving && err != nil:
 		return "the new certificate for the API is refused, so HTTPS keeps its current certificate: " + err.Error()
@@ -100,12 +100,12 @@ func (l *listener) status(err error) string {
 	return ""
 }
 
-func (l *listener) listen(ctx context.Context, server *sync.WaitGroup) error {
+func (l *apiListener) listen(ctx context.Context, server *sync.WaitGroup) error {
 	port, err := new(net.ListenConfig).Listen(ctx, "tcp", l.Listen)
 	if err != nil {
 		return err
 	}
-	port = netutil.LimitListener(limitClients(port, maxPerClient), maxConnections)
+	port = netutil.LimitListener(limitClients(port, maxConnsPerClient), maxConnections)
 	config := &tls.Config{MinVersion: tls.VersionTLS12, NextProtos: []string{"h2", "http/1.1"},
 		GetCertificate: func(*tls.ClientHelloInfo) (*tls.Certificate, error) { return l.cert.Load(), nil }}
 	l.serving.Store(true)
@@ -118,23 +118,23 @@ func (l *listener) listen(ctx context.Context, server *sync.WaitGroup) error {
 	return nil
 }
 
-func (l *listener) ServeHTTP(w http.ResponseWriter, r *http.Request) {
+func (l *apiListener) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	node := l.State().Nodes.At(l.Node)
-	site := web.Site{API: l.API, Admit: l.admit, HostHint: "Add this host name to the agent's options: --https-name NAME.", Serves: func(host string) bool {
-		return l.cert.Load().Leaf.VerifyHostname(host) == nil || slices.Contains(l.namesOf(node), host)
+	site := web.Site{API: l.API, Admit: l.authenticate, HostHint: "Add this host name to the agent's options: --https-name NAME.", Serves: func(host string) bool {
+		return l.cert.Load().Leaf.VerifyHostname(host) == nil || slices.Contains(l.certificateNames(node), host)
 	}}
-	if node.Server { // a worker must not ask people for their tokens
+	if node.Server { // only managers serve the dashboard: an untrusted worker must not ask users for their tokens
 		site.Files = dashboard.Files
 	}
 	site.ServeHTTP(w, r)
 }
 
-// admit returns a context that names the token's holder, and ends soon after the token does.
-func (l *listener) admit(ctx context.Context, secret, from string) (context.Context, error) {
+// authenticate checks an API token. The returned context identifies its owner, and is cancelled soon after the token expires or is revoked.
+func (l *apiListener) authenticate(ctx context.Context, secret, from string) (context.Context, error) {
 	id := access.TokenID(secret)
-	if strings.HasPrefix(secret, api.APITokenPrefix) && !l.State().APITokens.Has(id) { // another node may just have made it
+	if strings.HasPrefix(secret, api.APITokenPrefix) && !l.State().APITokens.Has(id) { // another node may have just created the token, so catch up with the leader
 		_, _ = l.catchUp.Join(ctx, func() (*state.State, error) {
-			ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), catchUpWithin)
+			ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), catchUpTimeout)
 			defer cancel()
 			wait.For(ctx, catchUpPause)
 			return l.Read(ctx)
@@ -147,8 +147,8 @@ func (l *listener) admit(ctx context.Context, secret, from string) (context.Cont
 	ctx, cancel := context.WithCancel(access.WithToken(ctx, s, id, from))
 	go func() {
 		defer cancel()
-		// The last pause lets a request that has revoked its own token get its answer.
-		for valid := true; valid && ctx.Err() == nil; wait.For(ctx, recheckEvery) {
+		// The loop pauses once more after a failed check, so that a request that revokes its own token still gets its response.
+		for valid := true; valid && ctx.Err() == nil; wait.For(ctx, tokenRecheckInterval) {
 			valid = access.CheckToken(l.State(), l.Node, id, time.Now()) == nil
 		}
 	}()

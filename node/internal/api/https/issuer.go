@@ -23,42 +23,42 @@ import (
 	"github.com/isonomia-mesh/isonomia/node/peer"
 )
 
-// The mesh's CA signs nothing here: browsers refuse Ed25519, and these certificates must not identify a node. There are
-// two other CAs, for managers and for workers. A node chooses its own names, so with one CA a worker could pose as a
-// manager and collect tokens. Both are derived from the managers' key: they need no storage, and change when it does.
+// The mesh's CA signs nothing here, because browsers reject Ed25519, and these certificates must not authenticate a node. Managers and workers have
+// separate CAs: a node chooses its own host names, so with one CA a worker could pose as a manager and collect tokens. Both CAs are derived from the
+// managers' key, so they need no storage, and change when that key does.
 
 const (
-	leafLife       = 90 * 24 * time.Hour
-	authorityYears = 100
-	backdate       = time.Hour // for clients whose clocks are behind
-	signTimeout    = 5 * time.Second
+	certificateLifetime = 90 * 24 * time.Hour
+	caValidityYears     = 100
+	notBeforeMargin     = time.Hour // certificates start this much in the past, for clients whose clocks are behind
+	signTimeout         = 5 * time.Second
 )
 
-// Request asks for a certificate; without a key, only for those of the CAs.
+// Request asks for a listener's certificate. Without Key, it asks only for the CA certificates.
 type Request struct {
-	Key   []byte   `json:"key"` // P-256, uncompressed
+	Key   []byte   `json:"key"` // the public key: P-256, uncompressed
 	Names []string `json:"names"`
 }
 
-// Answer has certificates in PEM format.
+// Answer has the CA certificates and the signed listener certificate, in PEM format.
 type Answer struct {
 	api.Authorities
 	Leaf string `json:"leaf"`
 }
 
-// CallSign asks a raft server for a certificate for the caller's listener.
+// CallSign asks a raft server to sign a certificate for the caller's HTTPS listener.
 var CallSign = rpc.Call[Request, Answer]{Pattern: "POST /sign-https", From: rpc.Members, Idempotent: true}
 
-// Issuer gets certificates from the cluster.
+// Issuer obtains and signs the certificates of the nodes' HTTPS listeners.
 type Issuer struct {
 	Node   string
 	State  func() *state.State
 	Leader func() string
-	Keys   func(state.Cluster) ([][]byte, error) // of managers, the current one first
+	Keys   func(state.Cluster) ([][]byte, error) // returns the managers' keys, the current one first
 	Peers  *peer.Client
 }
 
-// Sign answers a request of this node. Any raft server can sign, so it needs neither a quorum nor an upgraded leader.
+// Sign gets a certificate for this node, locally or from another node. Any raft server can sign, so it needs neither a quorum nor an upgraded leader.
 func (i Issuer) Sign(ctx context.Context, req Request) (Answer, error) {
 	answer, err := i.SignHere(i.Node, req)
 	for _, node := range append([]string{i.Leader()}, state.SortedKeys(i.State().Cluster.Sealed)...) {
@@ -74,7 +74,7 @@ func (i Issuer) Sign(ctx context.Context, req Request) (Answer, error) {
 	return answer, nil
 }
 
-// SignHere answers the request of a node, with the CA of that node's role.
+// SignHere signs a node's request locally, with the CA for that node's role (manager or worker).
 func (i Issuer) SignHere(node string, req Request) (Answer, error) {
 	s := i.State()
 	if !s.IsMember(node) {
@@ -98,47 +98,49 @@ func (i Issuer) SignHere(node string, req Request) (Answer, error) {
 	return answer, nil
 }
 
-type authority struct {
+type certificateAuthority struct {
 	cert *x509.Certificate
 	key  *ecdsa.PrivateKey
 }
 
-// authorityName differs for each key, so a node sees from State alone that its certificate is outdated.
+// authorityName returns the CA's common name. It changes with the cluster's key, so a node can tell from State alone that its certificate is
+// outdated.
 func authorityName(c state.Cluster, role string) string {
 	return fmt.Sprintf("Isonomia %ss %.8x", role, sha256.Sum256(c.CA))
 }
 
-// deriveAuthority gives the same bytes on every node. Users have stored them, so the derivation must never change.
-func deriveAuthority(secret []byte, c state.Cluster, role string, now time.Time) (ca authority, err error) {
+// deriveAuthority derives a role's CA from the managers' key, with identical bytes on every node. Users have installed these certificates, so the
+// derivation must never change.
+func deriveAuthority(secret []byte, c state.Cluster, role string, now time.Time) (ca certificateAuthority, err error) {
 	scalar, err := hkdf.Key(sha256.New, secret, nil, "isonomia https ca "+role, sha256.Size)
 	if err != nil {
 		return ca, err
 	}
-	scalar[0] &= 0x7f // below the order of the curve
+	scalar[0] &= 0x7f // keeps the scalar below the order of the curve
 	if ca.key, err = ecdsa.ParseRawPrivateKey(elliptic.P256(), scalar); err != nil {
 		return ca, err
 	}
 	name := authorityName(c, role)
 	id := sha256.Sum256([]byte(name))
 	template := &x509.Certificate{SerialNumber: big.NewInt(1), Subject: pkix.Name{CommonName: name}, SubjectKeyId: id[:20],
-		NotBefore: c.Created.Add(-backdate), NotAfter: c.Created.UTC().AddDate(authorityYears, 0, 0),
+		NotBefore: c.Created.Add(-notBeforeMargin), NotAfter: c.Created.UTC().AddDate(caValidityYears, 0, 0),
 		IsCA: true, BasicConstraintsValid: true, MaxPathLenZero: true, KeyUsage: x509.KeyUsageCertSign, ExtKeyUsage: []x509.ExtKeyUsage{x509.ExtKeyUsageServerAuth}}
-	if plan.ClockWasAhead(template.NotBefore, now) { // no client accepts the usual one yet; name and key are the same
+	if plan.ClockWasAhead(template.NotBefore, now) { // the cluster was created with a clock in the future, so clients would reject the usual certificate; name and key stay the same
 		template.NotBefore, template.SerialNumber = time.Unix(0, 0), big.NewInt(2)
 	}
-	der, err := x509.CreateCertificate(nil, template, template, ca.key.Public(), ca.key) // without randomness: RFC 6979
+	der, err := x509.CreateCertificate(nil, template, template, ca.key.Public(), ca.key) // a nil random source makes the signature deterministic (RFC 6979)
 	if err == nil {
 		ca.cert, err = x509.ParseCertificate(der)
 	}
 	return ca, err
 }
 
-func (ca authority) sign(node string, req Request, now time.Time) (string, error) {
+func (ca certificateAuthority) sign(node string, req Request, now time.Time) (string, error) {
 	key, err := ecdsa.ParseUncompressedPublicKey(elliptic.P256(), req.Key)
 	if err != nil || len(req.Names) == 0 || len(req.Names) > maxNames || slices.ContainsFunc(req.Names, isInvalidName) {
 		return "", &api.Error{Code: api.CodeUsage, Message: fmt.Sprintf("a certificate needs a P-256 key, and 1 to %d host names or IP addresses", maxNames)}
 	}
-	template := &x509.Certificate{Subject: pkix.Name{CommonName: node}, NotBefore: now.Add(-backdate), NotAfter: now.Add(leafLife),
+	template := &x509.Certificate{Subject: pkix.Name{CommonName: node}, NotBefore: now.Add(-notBeforeMargin), NotAfter: now.Add(certificateLifetime),
 		BasicConstraintsValid: true, KeyUsage: x509.KeyUsageDigitalSignature, ExtKeyUsage: []x509.ExtKeyUsage{x509.ExtKeyUsageServerAuth}}
 	for _, name := range req.Names {
 		if ip := net.ParseIP(name); ip != nil {

@@ -13,27 +13,27 @@ import (
 	"github.com/isonomia-mesh/isonomia/model/state"
 )
 
-// Settings are an operator's choices.
+// Settings are the operator's options for the HTTPS listener.
 type Settings struct {
-	Listen   string   // [HOST]:PORT; "" = there is no listener
-	Names    []string // further host names and IP addresses
-	CertFile string   // PEM, with its chain; "" = the cluster signs a certificate
+	Listen   string   // [HOST]:PORT; empty disables the listener
+	Names    []string // extra host names and IP addresses for the certificate
+	CertFile string   // PEM file with the certificate chain; if empty, the cluster signs a certificate
 	KeyFile  string
 }
 
 const (
 	maxExtraNames = 50
-	maxNames      = 2 * maxExtraNames // of a certificate
+	maxNames      = 2 * maxExtraNames // in one certificate
 	maxNameLength = 253
 )
 
-var dnsName = regexp.MustCompile(`^[\w-]+(\.[\w-]+)*$`)
+var dnsNamePattern = regexp.MustCompile(`^[\w-]+(\.[\w-]+)*$`)
 
 func isInvalidName(name string) bool {
-	return net.ParseIP(name) == nil && (len(name) > maxNameLength || !dnsName.MatchString(name))
+	return net.ParseIP(name) == nil && (len(name) > maxNameLength || !dnsNamePattern.MatchString(name))
 }
 
-// Check refuses settings that can never work. It opens neither the port nor the files, whose faults may pass.
+// Check rejects settings that can never work. It opens neither the port nor the files, because their errors may be temporary.
 func (s Settings) Check() error {
 	_, port, _ := net.SplitHostPort(s.Listen)
 	number, err := strconv.ParseUint(port, 10, 16)
@@ -52,7 +52,7 @@ func (s Settings) Check() error {
 	return nil
 }
 
-// Address returns the HOST:PORT at which others reach the listener of a node with that host.
+// Address returns the HOST:PORT at which other machines reach the listener, given the node's own host.
 func (s Settings) Address(nodeHost string) string {
 	host, port, _ := net.SplitHostPort(s.Listen)
 	if host == "" || net.ParseIP(host).IsUnspecified() {
@@ -61,8 +61,8 @@ func (s Settings) Address(nodeHost string) string {
 	return net.JoinHostPort(host, port)
 }
 
-// namesOf returns the sorted names under which a node answers. Those of loopback are for tunnels.
-func (s Settings) namesOf(n state.Node) []string {
+// certificateNames returns the sorted host names and IP addresses of a node's listener. The loopback names are for access through tunnels.
+func (s Settings) certificateNames(n state.Node) []string {
 	bound, _, _ := net.SplitHostPort(s.Address(n.Host))
 	machine, _ := os.Hostname()
 	names := append([]string{"localhost", "127.0.0.1", "::1", n.Name, n.Host, n.Attributes[state.AttrListen], bound, machine}, s.Names...)

@@ -11,19 +11,19 @@ import (
 	"strings"
 )
 
-// source is what reflection cannot tell about a package.
-type source struct {
+// packageSource holds what reflection cannot tell about a Go package: its doc comments and constants.
+type packageSource struct {
 	comments  map[string]string // by "Type" and "Type.Field"
-	constants []constant
+	constants []literalConstant
 }
 
-// constant is an exported constant whose value is a literal.
-type constant struct {
+// literalConstant is an exported Go constant whose value is a literal.
+type literalConstant struct {
 	name, typeName, value, comment string
 }
 
-func readSource(dir string) (*source, error) {
-	s := &source{comments: map[string]string{}}
+func readSource(dir string) (*packageSource, error) {
+	s := &packageSource{comments: map[string]string{}}
 	paths, err := filepath.Glob(filepath.Join(dir, "*.go"))
 	if err != nil {
 		return s, err
@@ -45,7 +45,7 @@ func readSource(dir string) (*source, error) {
 	return s, nil
 }
 
-func (s *source) add(decl *ast.GenDecl) {
+func (s *packageSource) add(decl *ast.GenDecl) {
 	for _, spec := range decl.Specs {
 		switch decl.Tok {
 		case token.TYPE:
@@ -56,24 +56,24 @@ func (s *source) add(decl *ast.GenDecl) {
 	}
 }
 
-func (s *source) addType(spec *ast.TypeSpec, doc *ast.CommentGroup) {
-	s.comments[spec.Name.Name] = oneLine(doc, spec.Doc)
+func (s *packageSource) addType(spec *ast.TypeSpec, doc *ast.CommentGroup) {
+	s.comments[spec.Name.Name] = joinComments(doc, spec.Doc)
 	if structure, ok := spec.Type.(*ast.StructType); ok {
 		for _, field := range structure.Fields.List {
 			for _, name := range field.Names {
-				s.comments[spec.Name.Name+"."+name.Name] = oneLine(field.Doc, field.Comment)
+				s.comments[spec.Name.Name+"."+name.Name] = joinComments(field.Doc, field.Comment)
 			}
 		}
 	}
 }
 
-func (s *source) addConstants(spec *ast.ValueSpec) {
+func (s *packageSource) addConstants(spec *ast.ValueSpec) {
 	for i, value := range spec.Values {
 		literal, ok := value.(*ast.BasicLit)
 		if !ok || !spec.Names[i].IsExported() {
 			continue
 		}
-		c := constant{name: spec.Names[i].Name, value: literal.Value, comment: oneLine(spec.Doc, spec.Comment)}
+		c := literalConstant{name: spec.Names[i].Name, value: literal.Value, comment: joinComments(spec.Doc, spec.Comment)}
 		if text, err := strconv.Unquote(c.value); err == nil {
 			c.value = text
 		}
@@ -84,12 +84,12 @@ func (s *source) addConstants(spec *ast.ValueSpec) {
 	}
 }
 
-func oneLine(above, beside *ast.CommentGroup) string {
+func joinComments(above, beside *ast.CommentGroup) string {
 	return strings.Join(strings.Fields(above.Text()+" "+beside.Text()), " ")
 }
 
-func (s *source) constantsWhere(match func(constant) bool) []constant {
-	var found []constant
+func (s *packageSource) constantsWhere(match func(literalConstant) bool) []literalConstant {
+	var found []literalConstant
 	for _, c := range s.constants {
 		if match(c) {
 			found = append(found, c)
@@ -99,16 +99,16 @@ func (s *source) constantsWhere(match func(constant) bool) []constant {
 }
 
 var (
-	goName = regexp.MustCompile(`\b[A-Z]\w+(\.[A-Z]\w*)?`)
-	goNil  = regexp.MustCompile(`\bnil\b`)
+	goNamePattern = regexp.MustCompile(`\b[A-Z]\w+(\.[A-Z]\w*)?`)
+	goNilPattern  = regexp.MustCompile(`\bnil\b`)
 )
 
-// inJSONTerms replaces the Go names in a comment: constants by their values, and fields of t by their JSON names. A
-// field that is named like a type is replaced only in its own comment.
-func (s *source) inJSONTerms(comment string, t reflect.Type, ownField string) string {
-	comment = goNil.ReplaceAllString(comment, "not set")
-	return goName.ReplaceAllStringFunc(comment, func(word string) string {
-		if found := s.constantsWhere(func(c constant) bool { return c.name == word }); found != nil && word != strings.ToUpper(word) {
+// replaceGoNames rewrites a doc comment for API users: constants become their values, and fields of t their JSON names. A field that is named like a
+// type is replaced only in its own comment.
+func (s *packageSource) replaceGoNames(comment string, t reflect.Type, ownField string) string {
+	comment = goNilPattern.ReplaceAllString(comment, "not set")
+	return goNamePattern.ReplaceAllStringFunc(comment, func(word string) string {
+		if found := s.constantsWhere(func(c literalConstant) bool { return c.name == word }); found != nil && word != strings.ToUpper(word) {
 			return "`" + found[0].value + "`"
 		}
 		if _, isType := s.comments[word]; t.Kind() != reflect.Struct || isType && word != ownField {

@@ -23,12 +23,12 @@ import (
 	"github.com/isonomia-mesh/isonomia/node/internal/api/route"
 )
 
-// Config is what a document is generated from.
+// Config is the input from which the OpenAPI document is generated.
 type Config struct {
-	Root      string // the directory of the module
+	Root      string // root directory of the Go module
 	Groups    []route.Group
-	StatusOf  func(code string) int   // returns the HTTP status of an api.Error
-	RawFields map[string]reflect.Type // what a json.RawMessage holds, by "Type.Field"
+	StatusOf  func(code string) int   // returns the HTTP status for the code of an api.Error
+	RawFields map[string]reflect.Type // the actual type in each json.RawMessage field, by "Type.Field"
 }
 
 // StreamError is the last line of a stream that has failed.
@@ -36,7 +36,7 @@ type StreamError struct {
 	Error api.Error `json:"error"`
 }
 
-const introduction = `Deploy services with their state, and operate the cluster that runs them.
+const apiIntroduction = `Deploy services with their state, and operate the cluster that runs them.
 
 Every agent serves this API on the Unix socket api.sock in its data directory, which needs no token. Over TCP, send a bearer token.
 Each operation names the least role that it needs: an admin is also a deployer, and a deployer is also a reader.
@@ -46,24 +46,24 @@ An absent field means zero, false or empty, unless it says otherwise. A list tha
 
 const bearerScheme = "token"
 
-var leastRole = map[access.Right]string{
+var minimumRoleByRight = map[access.Right]string{
 	access.Look: state.RoleReader, access.See: state.RoleReader, access.Deploy: state.RoleDeployer, access.Operate: state.RoleAdmin,
 }
 
 // Document returns the OpenAPI document. It fails if a route is not fully described.
 func Document(ctx context.Context, cfg Config) ([]byte, error) {
 	s := newSchemas(cfg)
-	doc := s.skeleton()
-	// Answers come first: a type that is also in a request keeps its required fields.
+	doc := s.newDocument()
+	// Describe the responses first, so that a type that also occurs in a request keeps its required fields.
 	responses := map[string]*openapi3.Responses{}
-	for _, rt := range public(cfg.Groups...) {
+	for _, rt := range publicRoutes(cfg.Groups...) {
 		if responses[rt.Pattern] != nil {
 			s.failf("%s is there twice", rt.Pattern)
 		}
 		responses[rt.Pattern] = s.responses(rt)
 	}
 	s.inRequest = true
-	for tag, rt := range public(cfg.Groups...) {
+	for tag, rt := range publicRoutes(cfg.Groups...) {
 		op := s.operation(rt)
 		op.Tags, op.Responses = []string{tag}, responses[rt.Pattern]
 		method, path, _ := strings.Cut(rt.Pattern, " ")
@@ -80,8 +80,8 @@ func Document(ctx context.Context, cfg Config) ([]byte, error) {
 	return append(text, '\n'), loaded.Validate(ctx)
 }
 
-// public yields the routes that are not internal, with the name of their group.
-func public(groups ...route.Group) iter.Seq2[string, route.Route] {
+// publicRoutes yields the routes that are not internal, each with the name of its group.
+func publicRoutes(groups ...route.Group) iter.Seq2[string, route.Route] {
 	return func(yield func(string, route.Route) bool) {
 		for _, group := range groups {
 			for _, rt := range group.Routes {
@@ -93,16 +93,16 @@ func public(groups ...route.Group) iter.Seq2[string, route.Route] {
 	}
 }
 
-func (s *schemas) skeleton() *openapi3.T {
+func (s *schemas) newDocument() *openapi3.T {
 	bearer := &openapi3.SecurityScheme{Type: "http", Scheme: "bearer", Description: "An API token, or the token in the URL that `isonomia ui` prints."}
 	doc := &openapi3.T{
 		OpenAPI:  "3.0.3",
-		Info:     &openapi3.Info{Title: "Isonomia", Version: "1", Description: introduction},
+		Info:     &openapi3.Info{Title: "Isonomia", Version: "1", Description: apiIntroduction},
 		Servers:  openapi3.Servers{{URL: "/", Description: "The node that serves this document."}},
 		Security: openapi3.SecurityRequirements{{bearerScheme: {}}},
 		Components: &openapi3.Components{
 			Schemas:         s.components,
-			Responses:       openapi3.ResponseBodies{"Failure": {Value: s.failure()}},
+			Responses:       openapi3.ResponseBodies{"Failure": {Value: s.errorResponse()}},
 			SecuritySchemes: openapi3.SecuritySchemes{bearerScheme: {Value: bearer}},
 		},
 	}
@@ -112,7 +112,7 @@ func (s *schemas) skeleton() *openapi3.T {
 	return doc
 }
 
-func (s *schemas) failure() *openapi3.Response {
+func (s *schemas) errorResponse() *openapi3.Response {
 	t := reflect.TypeFor[api.Error]()
 	text := "The request failed. The status is 401 if the token is missing or not valid, and otherwise follows from the `code`:\n"
 	for _, c := range s.sourceOf(t).constants {
@@ -124,7 +124,7 @@ func (s *schemas) failure() *openapi3.Response {
 }
 
 func (s *schemas) operation(rt route.Route) *openapi3.Operation {
-	role := leastRole[rt.Right]
+	role := minimumRoleByRight[rt.Right]
 	if role == "" || rt.ID == "" || rt.Summary == "" || rt.Answer.Media == nil && !rt.Answer.Upgrades {
 		s.failf("%s needs a Right, an ID, a Summary and an Answer", rt.Pattern)
 	}
@@ -137,13 +137,13 @@ func (s *schemas) operation(rt route.Route) *openapi3.Operation {
 	}
 	if rt.Body.Media != nil {
 		op.RequestBody = &openapi3.RequestBodyRef{Value: &openapi3.RequestBody{Required: true, Description: rt.Body.Description, Content: s.content(rt.Body)}}
-		s.require(rt.Body)
+		s.markRequiredFields(rt.Body)
 	}
 	return op
 }
 
-// require marks the required fields of a body, for all routes that take its type.
-func (s *schemas) require(body route.Content) {
+// markRequiredFields marks a request body's required fields in its schema, which all routes with that body type share.
+func (s *schemas) markRequiredFields(body route.Content) {
 	for _, name := range body.Required {
 		schema := s.components[body.Type.Name()].Value
 		if schema.Properties[name] == nil {
@@ -171,7 +171,7 @@ func (s *schemas) responses(rt route.Route) *openapi3.Responses {
 		}
 	}
 	all := openapi3.NewResponses(openapi3.WithStatus(status, &openapi3.ResponseRef{Value: success}))
-	for _, statuses := range []string{"4XX", "5XX"} { // with "default", oapi-codegen decodes a stream as a failure
+	for _, statuses := range []string{"4XX", "5XX"} { // not "default", with which oapi-codegen would decode a stream as an error
 		all.Set(statuses, &openapi3.ResponseRef{Ref: "#/components/responses/Failure"})
 	}
 	return all

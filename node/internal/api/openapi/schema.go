@@ -16,36 +16,36 @@ import (
 )
 
 const (
-	module = "github.com/isonomia-mesh/isonomia/"
-	// knownValues stands in for "enum", with which a generated client would refuse the values of later releases.
-	knownValues = "x-extensible-enum"
+	modulePathPrefix = "github.com/isonomia-mesh/isonomia/"
+	// extensibleEnumKey is used instead of "enum", which would make generated clients reject the values of later releases.
+	extensibleEnumKey = "x-extensible-enum"
 )
 
-// schemas describes Go types as encoding/json writes them.
+// schemas derives OpenAPI schemas from Go types, as encoding/json writes them.
 type schemas struct {
 	Config
 	components openapi3.Schemas
-	types      map[string]reflect.Type // of components
-	sources    map[string]*source      // by import path
+	types      map[string]reflect.Type   // the Go type of each component, by name
+	sources    map[string]*packageSource // by import path
 	errs       []error
 
-	// inRequest makes the fields of new components optional: the server takes an absent one as zero.
+	// inRequest makes the fields of new components optional, because the server treats an absent field as zero.
 	inRequest bool
 }
 
 func newSchemas(cfg Config) *schemas {
-	return &schemas{Config: cfg, components: openapi3.Schemas{}, types: map[string]reflect.Type{}, sources: map[string]*source{}}
+	return &schemas{Config: cfg, components: openapi3.Schemas{}, types: map[string]reflect.Type{}, sources: map[string]*packageSource{}}
 }
 
 func (s *schemas) failf(format string, args ...any) {
 	s.errs = append(s.errs, fmt.Errorf(format, args...))
 }
 
-// sourceOf returns the source of t's package. It is empty for other modules.
-func (s *schemas) sourceOf(t reflect.Type) *source {
-	dir, ours := strings.CutPrefix(t.PkgPath(), module)
+// sourceOf returns the comments and constants of t's package. They are empty for types from other modules.
+func (s *schemas) sourceOf(t reflect.Type) *packageSource {
+	dir, ours := strings.CutPrefix(t.PkgPath(), modulePathPrefix)
 	if !ours {
-		return &source{}
+		return &packageSource{}
 	}
 	if s.sources[dir] == nil {
 		src, err := readSource(filepath.Join(s.Root, dir))
@@ -54,7 +54,7 @@ func (s *schemas) sourceOf(t reflect.Type) *source {
 	return s.sources[dir]
 }
 
-// of returns the schema of t's values other than nil.
+// of returns the schema for the non-nil values of type t.
 func (s *schemas) of(t reflect.Type) *openapi3.SchemaRef {
 	switch {
 	case t.Kind() == reflect.Pointer:
@@ -75,16 +75,16 @@ func (s *schemas) of(t reflect.Type) *openapi3.SchemaRef {
 	case reflect.PointerTo(t).Implements(reflect.TypeFor[encoding.TextMarshaler]()):
 		return openapi3.NewStringSchema().NewRef()
 	case t.PkgPath() != "":
-		return s.component(t, func() *openapi3.Schema { return s.named(t) })
+		return s.component(t, func() *openapi3.Schema { return s.namedTypeSchema(t) })
 	}
-	return s.underlying(t).NewRef()
+	return s.underlyingSchema(t).NewRef()
 }
 
 // component returns a reference to the schema of a named type, which is built once.
 func (s *schemas) component(t reflect.Type, build func() *openapi3.Schema) *openapi3.SchemaRef {
 	name := t.Name()
 	if other, known := s.types[name]; !known {
-		s.types[name] = t // first, because t may contain itself
+		s.types[name] = t // register the name before building, because t may be recursive
 		s.components[name] = build().NewRef()
 	} else if other != t {
 		s.failf("%s and %s need different names", t, other)
@@ -92,16 +92,16 @@ func (s *schemas) component(t reflect.Type, build func() *openapi3.Schema) *open
 	return openapi3.NewSchemaRef("#/components/schemas/"+name, nil)
 }
 
-func (s *schemas) named(t reflect.Type) *openapi3.Schema {
-	schema, src := s.underlying(t), s.sourceOf(t)
-	schema.Description = src.inJSONTerms(src.comments[t.Name()], t, "")
+func (s *schemas) namedTypeSchema(t reflect.Type) *openapi3.Schema {
+	schema, src := s.underlyingSchema(t), s.sourceOf(t)
+	schema.Description = src.replaceGoNames(src.comments[t.Name()], t, "")
 	if t.Kind() == reflect.String {
-		addKnownValues(schema, src.constantsWhere(func(c constant) bool { return c.typeName == t.Name() }))
+		addKnownValues(schema, src.constantsWhere(func(c literalConstant) bool { return c.typeName == t.Name() }))
 	}
 	return schema
 }
 
-func addKnownValues(schema *openapi3.Schema, constants []constant) {
+func addKnownValues(schema *openapi3.Schema, constants []literalConstant) {
 	if len(constants) == 0 {
 		return
 	}
@@ -111,10 +111,10 @@ func addKnownValues(schema *openapi3.Schema, constants []constant) {
 		values = append(values, c.value)
 		schema.Description += strings.TrimSuffix(fmt.Sprintf("\n- `%s`: %s", c.value, c.comment), ": ")
 	}
-	schema.Extensions = map[string]any{knownValues: values}
+	schema.Extensions = map[string]any{extensibleEnumKey: values}
 }
 
-func (s *schemas) underlying(t reflect.Type) *openapi3.Schema {
+func (s *schemas) underlyingSchema(t reflect.Type) *openapi3.Schema {
 	switch kind, zero := t.Kind(), reflect.Zero(t); {
 	case kind == reflect.String:
 		return openapi3.NewStringSchema()
@@ -130,11 +130,11 @@ func (s *schemas) underlying(t reflect.Type) *openapi3.Schema {
 		return openapi3.NewBytesSchema()
 	case kind == reflect.Slice, kind == reflect.Array:
 		schema := openapi3.NewArraySchema()
-		schema.Items = s.element(t)
+		schema.Items = s.elementSchema(t)
 		return schema
 	case kind == reflect.Map:
 		schema := openapi3.NewObjectSchema()
-		schema.AdditionalProperties.Schema = s.element(t)
+		schema.AdditionalProperties.Schema = s.elementSchema(t)
 		return schema
 	case kind == reflect.Struct:
 		schema := openapi3.NewObjectSchema()
@@ -145,12 +145,12 @@ func (s *schemas) underlying(t reflect.Type) *openapi3.Schema {
 	return openapi3.NewSchema()
 }
 
-// element describes the values in a list or a map. A request needs no null there, which clients would make a pointer.
-func (s *schemas) element(container reflect.Type) *openapi3.SchemaRef {
+// elementSchema returns the schema of the values in a list or map. In a request they are not nullable, because clients would then generate pointers.
+func (s *schemas) elementSchema(container reflect.Type) *openapi3.SchemaRef {
 	return annotate(s.of(container.Elem()), "", canBeNil(container.Elem()) && !s.inRequest)
 }
 
-// addFields adds the fields of a struct, and then those of embedded structs that they do not hide.
+// addFields adds a struct's fields to schema, followed by the fields of its embedded structs that are not shadowed.
 func (s *schemas) addFields(schema *openapi3.Schema, t reflect.Type, required bool) {
 	var embedded []reflect.Type
 	for field := range t.Fields() {
@@ -174,8 +174,8 @@ func (s *schemas) addFields(schema *openapi3.Schema, t reflect.Type, required bo
 	}
 }
 
-// namesConstants matches the comment of a plain string whose values are constants with a common prefix.
-var namesConstants = regexp.MustCompile(`^one of the (\w+) constants$`)
+// enumCommentPattern matches the comment of a string field whose values are the constants with a common name prefix.
+var enumCommentPattern = regexp.MustCompile(`^one of the (\w+) constants$`)
 
 func (s *schemas) property(owner reflect.Type, field reflect.StructField, nullable bool) *openapi3.SchemaRef {
 	src, key := s.sourceOf(owner), owner.Name()+"."+field.Name
@@ -183,14 +183,14 @@ func (s *schemas) property(owner reflect.Type, field reflect.StructField, nullab
 		return annotate(s.of(actual), "", nullable)
 	}
 	ref := s.of(field.Type)
-	if m := namesConstants.FindStringSubmatch(src.comments[key]); m != nil && ref.Value != nil {
-		addKnownValues(ref.Value, src.constantsWhere(func(c constant) bool { return strings.HasPrefix(c.name, m[1]) }))
+	if m := enumCommentPattern.FindStringSubmatch(src.comments[key]); m != nil && ref.Value != nil {
+		addKnownValues(ref.Value, src.constantsWhere(func(c literalConstant) bool { return strings.HasPrefix(c.name, m[1]) }))
 		return ref
 	}
-	return annotate(ref, src.inJSONTerms(src.comments[key], owner, field.Name), nullable)
+	return annotate(ref, src.replaceGoNames(src.comments[key], owner, field.Name), nullable)
 }
 
-// annotate describes one use of a schema. OpenAPI 3.0 ignores the siblings of a reference, so that is wrapped.
+// annotate adds a description and nullability to one use of a schema. A $ref is wrapped in allOf, because OpenAPI 3.0 ignores its siblings.
 func annotate(ref *openapi3.SchemaRef, description string, nullable bool) *openapi3.SchemaRef {
 	if description == "" && !nullable {
 		return ref

@@ -1,4 +1,4 @@
-// Package resumable lets the reader of an upload outlast the requests that bring its bytes.
+// Package resumable lets one reader consume an upload that arrives in several HTTP requests, so that a client can resume after a broken connection.
 package resumable
 
 import (
@@ -11,22 +11,22 @@ import (
 )
 
 const (
-	// Patience is how long an upload waits for its next byte.
+	// Patience is how long an upload may receive no data before it is cancelled.
 	Patience   = time.Hour
 	maxUploads = 16
 )
 
 var (
-	// ErrBroken means that the client should ask how far the upload is, and go on from there.
+	// ErrBroken means that the upload was interrupted. The client should ask how many bytes have arrived, and resume from there.
 	ErrBroken = errors.New("the upload was interrupted")
-	// ErrBusy means that no further upload can begin.
+	// ErrBusy means that too many uploads are in progress to begin another.
 	ErrBusy = errors.New("too many uploads are under way")
 )
 
-// Consumer reads a whole upload, and returns the name of its result.
+// Consumer reads a whole upload, and returns the name of what it has stored.
 type Consumer func(context.Context, io.Reader) (string, error)
 
-// Uploads has at most one upload for each target. The zero value is ready.
+// Uploads tracks the uploads in progress, at most one per target. The zero value is ready to use.
 type Uploads struct {
 	mu        sync.Mutex // guards byTarget and closed
 	byTarget  map[string]*Upload
@@ -34,20 +34,20 @@ type Uploads struct {
 	consumers sync.WaitGroup
 }
 
-// Upload is one stream of bytes.
+// Upload is one upload in progress, whose bytes may arrive in several requests.
 type Upload struct {
 	source   string
 	pipe     *io.PipeWriter
 	cancel   context.CancelFunc
 	idle     *time.Timer
-	writing  sync.Mutex // held while received grows
+	writing  sync.Mutex // held while bytes are passed to the consumer
 	received atomic.Int64
 	done     chan struct{} // closed when result and err are set
 	result   string
 	err      error
 }
 
-// Find returns the upload of a source that is under way, or nil.
+// Find returns the target's upload in progress if it is from the given source, and otherwise nil.
 func (all *Uploads) Find(target, source string) *Upload {
 	all.mu.Lock()
 	defer all.mu.Unlock()
@@ -57,7 +57,7 @@ func (all *Uploads) Find(target, source string) *Upload {
 	return nil
 }
 
-// Begin starts an upload in place of the target's earlier one.
+// Begin starts an upload, and cancels any earlier upload to the same target.
 func (all *Uploads) Begin(target, source string, consume Consumer) error {
 	all.mu.Lock()
 	defer all.mu.Unlock()
@@ -92,7 +92,7 @@ func (all *Uploads) Begin(target, source string, consume Consumer) error {
 	return nil
 }
 
-// Close ends all uploads, and waits for their consumers.
+// Close cancels all uploads, and waits for their consumers.
 func (all *Uploads) Close() {
 	all.mu.Lock()
 	all.closed = true
@@ -103,16 +103,16 @@ func (all *Uploads) Close() {
 	all.consumers.Wait()
 }
 
-// Received returns how many bytes the consumer has taken.
+// Received returns how many bytes the consumer has read.
 func (u *Upload) Received() int64 { return u.received.Load() }
 
-// Finish takes the stream from an offset to its end, and returns the consumer's result. Requests may overlap: one on a dead
-// connection keeps no other out.
+// Finish passes on the rest of the upload, starting at offset, and returns the consumer's result. Calls may overlap, so a request that hangs on a
+// dead connection blocks no other.
 func (u *Upload) Finish(offset int64, rest io.Reader) (string, error) {
 	if offset > u.Received() {
 		return "", ErrBroken
 	}
-	if _, err := io.Copy(&appender{u, offset}, rest); err != nil && !errors.Is(err, errConsumerEnded) {
+	if _, err := io.Copy(&offsetWriter{u, offset}, rest); err != nil && !errors.Is(err, errConsumerEnded) {
 		return "", ErrBroken
 	}
 	u.pipe.Close()
@@ -122,13 +122,13 @@ func (u *Upload) Finish(offset int64, rest io.Reader) (string, error) {
 
 var errConsumerEnded = errors.New("the receiver of the upload has stopped reading")
 
-// appender passes on those bytes of a request that no other has brought.
-type appender struct {
+// offsetWriter passes a request's bytes to the consumer, skipping those that another request has already delivered.
+type offsetWriter struct {
 	*Upload
 	offset int64
 }
 
-func (a *appender) Write(b []byte) (int, error) {
+func (a *offsetWriter) Write(b []byte) (int, error) {
 	a.writing.Lock()
 	defer a.writing.Unlock()
 	if known := a.Received() - a.offset; known < int64(len(b)) {

@@ -1,5 +1,4 @@
-// Package route describes a request of the public API. The server's mux and the OpenAPI document are
-// both made from these descriptions.
+// Package route describes the endpoints of the public API. Both the server's mux and the OpenAPI document are generated from these descriptions.
 package route
 
 import (
@@ -10,40 +9,41 @@ import (
 	"github.com/isonomia-mesh/isonomia/node/access"
 )
 
-// Group is the routes of one topic. Its name is their tag in OpenAPI.
+// Group holds the routes of one topic. Its name is their tag in the OpenAPI document.
 type Group struct {
 	Name    string
 	Summary string
 	Routes  []Route
 }
 
-// Route is a request, its handler and its answer.
+// Route describes one API endpoint: its request, handler and response.
 type Route struct {
-	Pattern string // as for http.ServeMux, with a method
+	Pattern string // an http.ServeMux pattern, including the method
 	Right   access.Right
 	Handler http.HandlerFunc
 
-	// OfNoSystem admits people whose role is for some systems only. The handler filters by access.MaySee.
+	// OfNoSystem marks a route that is not about one system, and admits users whose role covers only some systems. The handler must filter with
+	// access.MaySee.
 	OfNoSystem bool
 
-	ID      string // names the method of a generated client, so it never changes
+	ID      string // the OpenAPI operation id; it names a method in generated clients, so it must never change
 	Summary string
 	Details string // Markdown
 	Params  Params
 	Body    Content
 	Answer  Content
 
-	Internal bool // only nodes send it, and it needs no description
+	Internal bool // only nodes call this route, so it is left out of the OpenAPI document
 }
 
-// ServeHTTP calls the handler. A flag reaches it as "1" or not at all, which nodes of every release understand.
+// ServeHTTP calls the handler. It first normalises each boolean query parameter to "1" or absent, which nodes of every release understand.
 func (rt Route) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	for _, p := range rt.Params {
 		if p.Type != reflect.TypeFor[bool]() || !r.URL.Query().Has(p.Name) {
 			continue
 		}
 		query := r.URL.Query()
-		if isOn(query.Get(p.Name)) {
+		if isTruthy(query.Get(p.Name)) {
 			query.Set(p.Name, "1")
 		} else {
 			query.Del(p.Name)
@@ -54,16 +54,16 @@ func (rt Route) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	rt.Handler(w, r)
 }
 
-// isOn takes any value as true that is neither empty nor a spelling of false.
-func isOn(value string) bool {
+// isTruthy treats any value as true, unless it is empty or a spelling of false.
+func isTruthy(value string) bool {
 	on, err := strconv.ParseBool(value)
 	return on || err != nil && value != ""
 }
 
-// Location is where a parameter is sent.
+// Location says in which part of a request or response a parameter is sent.
 type Location string
 
-// Locations.
+// The possible Locations of a parameter.
 const (
 	InPath         Location = "path"
 	InQuery        Location = "query"
@@ -74,7 +74,7 @@ const (
 // Params are the parameters of a route.
 type Params []Param
 
-// Param is a value that is sent outside of a body.
+// Param describes a path, query or header parameter.
 type Param struct {
 	Name        string
 	In          Location
@@ -83,69 +83,71 @@ type Param struct {
 	IsRequired  bool
 }
 
-// Query describes a query parameter. With a slice for T it can be repeated.
+// Query describes a query parameter. If T is a slice, the parameter may be repeated.
 func Query[T any](name, description string) Param {
 	return Param{Name: name, In: InQuery, Type: reflect.TypeFor[T](), Description: description}
 }
 
-// Path describes a wildcard of the pattern.
-func Path(name, description string) Param { return text(InPath, name, description).Required() }
+// Path describes a path parameter, which is a wildcard in the route's pattern.
+func Path(name, description string) Param { return stringParam(InPath, name, description).Required() }
 
 // Header describes a header of the request.
-func Header(name, description string) Param { return text(InHeader, name, description) }
+func Header(name, description string) Param { return stringParam(InHeader, name, description) }
 
-// AnswerHeader describes a header of the answer.
-func AnswerHeader(name, description string) Param { return text(InAnswerHeader, name, description) }
+// AnswerHeader describes a header of the response.
+func AnswerHeader(name, description string) Param {
+	return stringParam(InAnswerHeader, name, description)
+}
 
-func text(in Location, name, description string) Param {
+func stringParam(in Location, name, description string) Param {
 	return Param{Name: name, In: in, Type: reflect.TypeFor[string](), Description: description}
 }
 
-// Required returns p as a parameter that must be sent.
+// Required returns a copy of p that is marked as required.
 func (p Param) Required() Param {
 	p.IsRequired = true
 	return p
 }
 
-// Media types of contents with a Go type.
+// The media types of bodies that are described by a Go type.
 const (
 	MediaJSON   = "application/json"
 	MediaStream = "application/x-ndjson"
 )
 
-// Content is the body of a request or of an answer. The zero value is none.
+// Content describes the body of a request or response. The zero value means no body.
 type Content struct {
 	Media       []string
-	Type        reflect.Type // of the JSON value, or of each line of a stream
-	Required    []string     // fields that a request must have
-	Description string       // of a content without a Type
-	MayFail     bool         // the stream may end with a line that has only "error", which Type lacks
-	Upgrades    bool         // the status is 101
+	Type        reflect.Type // the Go type of the JSON value, or of each line of a stream
+	Required    []string     // names of the fields that a request must have
+	Description string       // describes a body that has no Type
+	MayFail     bool         // the stream may end with a line whose only field is "error", which is not part of Type
+	Upgrades    bool         // the response switches protocols, with status 101
 }
 
-// JSON is one value. All fields of a request are optional, except the required ones.
+// JSON describes a body with one JSON value of type T. In a request, only the fields listed in required are mandatory.
 func JSON[T any](required ...string) Content {
 	return Content{Media: []string{MediaJSON}, Type: reflect.TypeFor[T](), Required: required}
 }
 
-// Empty is the answer {}.
+// Empty describes a response that is the empty JSON object.
 func Empty() Content { return JSON[struct{}]() }
 
-// Stream is one JSON value per line.
+// Stream describes a body with one JSON value of type T per line.
 func Stream[T any]() Content {
 	return Content{Media: []string{MediaStream}, Type: reflect.TypeFor[T]()}
 }
 
-// OrError returns c as a stream that may fail.
+// OrError returns a copy of c that describes a stream that may end with an error line.
 func (c Content) OrError() Content {
 	c.MayFail = true
 	return c
 }
 
-// Raw is bytes of one of the media types.
+// Raw describes a body of opaque bytes, in one of the given media types.
 func Raw(description string, media ...string) Content {
 	return Content{Media: media, Description: description}
 }
 
-// Upgrade is a switch to another protocol.
+// Upgrade describes a response that switches the connection to another protocol.
 func Upgrade(description string) Content { return Content{Description: description, Upgrades: true} }

@@ -15,9 +15,9 @@ import (
 	"github.com/isonomia-mesh/isonomia/node/peer"
 )
 
-const patientPause = 200 * time.Millisecond
+const askRetryPause = 200 * time.Millisecond
 
-// Ask makes the call once. A refusal is the *api.Error that the node gave.
+// Ask sends a call to a node once, and returns its response. If the node refuses, the error is the node's *api.Error.
 func Ask[Q, A any](ctx context.Context, c Call[Q, A], peers *peer.Client, node string, q Q) (answer A, err error) {
 	err = Spec(c).ask(ctx, peers, node, q, &answer)
 	return answer, err
@@ -38,7 +38,7 @@ func (s Spec) ask(ctx context.Context, peers *peer.Client, node string, q, answe
 	return nil
 }
 
-// Open is Ask for an answer that is a Stream. The caller closes its body.
+// Open is like Ask, for a call whose response is a Stream. The caller must close the response body.
 func Open[Q, A any](ctx context.Context, c Call[Q, A], peers *peer.Client, node string, q Q) (*http.Response, error) {
 	return Spec(c).open(ctx, peers, node, q)
 }
@@ -55,24 +55,25 @@ func (s Spec) open(ctx context.Context, peers *peer.Client, node string, q any) 
 	return peers.Stream(ctx, node, method, uri, body)
 }
 
-// Send is Ask for a Bulk POST whose request is a Stream.
+// Send is like Ask, for a Bulk POST call whose request is a Stream.
 func Send[Q, A any](ctx context.Context, c Call[Q, A], peers *peer.Client, node string, body io.Reader) error {
 	_, uri := Spec(c).target()
 	return peers.Send(ctx, node, uri, body)
 }
 
-// AskPatiently is Ask for a node that may be restarting. It tries again while that neither answers nor is down.
+// AskPatiently is like Ask, for a node that may be restarting. Until the timeout, it retries while the node does not answer and is not marked down.
 func AskPatiently[Q, A any](ctx context.Context, c Call[Q, A], peers *peer.Client, node string, q Q, patience time.Duration, isDown func(node string) bool) (answer A, err error) {
-	wait.Retry(ctx, patience, patientPause, func() bool {
+	wait.Retry(ctx, patience, askRetryPause, func() bool {
 		var again bool
-		answer, again, err = try(ctx, c, peers, node, q)
+		answer, again, err = askOnce(ctx, c, peers, node, q)
 		return !again || !errors.As(err, new(*url.Error)) || isDown(node)
 	})
 	return answer, err
 }
 
-// try is Ask that also reports whether the call may be sent again. Once it had a connection, it may have arrived.
-func try[Q, A any](ctx context.Context, c Call[Q, A], peers *peer.Client, node string, q Q) (answer A, repeatable bool, err error) {
+// askOnce is like Ask, but also reports whether the call may be sent again. A call that got a connection may have arrived, so it is repeatable only
+// if it is idempotent.
+func askOnce[Q, A any](ctx context.Context, c Call[Q, A], peers *peer.Client, node string, q Q) (answer A, repeatable bool, err error) {
 	var connected atomic.Bool
 	ctx = httptrace.WithClientTrace(ctx, &httptrace.ClientTrace{GotConn: func(httptrace.GotConnInfo) { connected.Store(true) }})
 	answer, err = Ask(ctx, c, peers, node, q)

@@ -8,66 +8,65 @@ import (
 	"github.com/isonomia-mesh/isonomia/node/api"
 )
 
-// A call whose types this package cannot import is declared beside them. Those that only package server makes are in
-// its calls.go.
+// A call whose types this package cannot import is declared next to those types. Calls that only package server makes are in server's calls.go.
 
-// The log and membership.
+// Calls about the Raft log and cluster membership.
 var (
-	// Forward sends the leader a log entry. raftfsm repeats it under its request id, and has access.Vet judge it.
+	// Forward proposes a log entry to the leader. raftfsm retries it under the same request id, and has access.Vet authorise it.
 	Forward = Call[[]byte, []byte]{Pattern: "POST /raft/forward", From: Concerned, Idempotent: true}
-	// ReadIndex asks the leader for its read index.
+	// ReadIndex asks the leader for its Raft read index.
 	ReadIndex = Call[None, uint64]{Pattern: "GET /raft/index", From: Members, Idempotent: true}
-	// Announce has another node propose the caller's own record. Only earlier releases call it.
+	// Announce asks another node to propose the caller's own node record. Only earlier releases call it.
 	Announce = Call[state.UpdateNode, None]{Pattern: "POST /announce", From: Concerned, Idempotent: true, CBOR: true}
-	// Lease asks the leader to renew the caller's lease in an epoch.
+	// Lease asks the leader to renew the caller's lease for running exclusive services. The request is the cluster's epoch.
 	Lease = Call[uint64, None]{Pattern: "POST /lease", From: Concerned, Idempotent: true}
-	// Reach has a witness probe a node that the leader does not hear.
+	// Reach asks another node to probe a node that the leader cannot reach.
 	Reach = Call[Text, None]{Pattern: "POST /reach", From: Managers, Idempotent: true}
-	// Sign asks the leader for a certificate for a member's key.
+	// Sign asks the leader to issue a certificate for a member's key.
 	Sign = Call[[]byte, []byte]{Pattern: "POST /sign", From: Members, Idempotent: true}
-	// GossipKeys asks for the keys of gossip.
+	// GossipKeys asks for the encryption keys of the gossip protocol.
 	GossipKeys = Call[None, [][]byte]{Pattern: "GET /gossip", From: Members, Idempotent: true, CBOR: true}
 	// Journal asks for the newest State that a node knows to be committed.
 	Journal = Call[None, Stream]{Pattern: "GET /journal", From: Members, Idempotent: true, Bulk: true}
-	// Tail asks a raft server without a leader for the State that its log leads to.
+	// Tail asks a raft server that has no leader for the State that results from applying its whole log.
 	Tail = Call[None, Stream]{Pattern: "GET /tail", From: Members, Idempotent: true, Bulk: true}
 )
 
-// Packages and snapshots.
+// Calls about packages and snapshots.
 var (
-	// Hold has a node fetch and keep trees, one id per line.
+	// Hold asks a node to fetch and keep packages or snapshots. The request has one tree id per line.
 	Hold = Call[Text, None]{Pattern: "POST /hold", From: Managers, Idempotent: true}
-	// Transfers asks what a node is fetching.
+	// Transfers asks which downloads a node has in progress.
 	Transfers = Call[None, []api.Transfer]{Pattern: "GET /transfers", From: Members, Idempotent: true}
-	// Objects asks for the frames of objects, one id per line.
+	// Objects downloads objects from a node's store. The request has one object id per line.
 	Objects = Call[Text, Stream]{Pattern: "POST /objects", From: Concerned, Idempotent: true, Bulk: true}
-	// Deltas asks for objects as differences from those that the caller has: see snapshotstore.AppendWants.
+	// Deltas downloads objects as differences from objects that the caller already has; see snapshotstore.AppendWants.
 	Deltas = Call[[]byte, Stream]{Pattern: "POST /deltas", From: Concerned, Idempotent: true, Bulk: true}
-	// PushState sends the frames of the component in the parameter "of" to the node that it moves to.
+	// PushState uploads a service's data to the node that the service moves to. The query parameter "of" identifies the data.
 	PushState = Call[Stream, None]{Pattern: "POST /state", From: Concerned, Bulk: true}
-	// Build runs a build, and answers with lines of api.BuildEvent.
+	// Build runs a build on a node, and streams one api.BuildEvent per line.
 	Build = Call[api.BuildRequest, Stream]{Pattern: "POST /v1/builds", From: AsRoute}
 )
 
-// Between the nodes of a service.
+// Calls between the nodes that run the same service.
 var (
-	// Ahead has the custodian of a component take a snapshot ahead of a generation.
+	// Ahead asks the node that owns a service's data to take a snapshot before a deployment changes it.
 	Ahead = Call[AheadRequest, None]{Pattern: "POST /ahead", From: Users, Idempotent: true}
-	// Lock returns when an instance may be replaced.
+	// Lock blocks until the caller may replace an instance during an update.
 	Lock = Call[LockRequest, None]{Pattern: "POST /lock", From: Holders, Idempotent: true}
-	// Visit has a node ask one of its instances as the ingress would.
+	// Visit asks a node to probe one of its instances the way the ingress would.
 	Visit = Call[VisitRequest, health.Answer]{Pattern: "POST /visit", From: Holders, Idempotent: true, Timeout: 10 * time.Second}
-	// Progress asks whether a node works on data for a service that is starting.
+	// Progress asks whether a node is still changing data that a starting service may be waiting for.
 	Progress = Call[ProgressRequest, ProgressAnswer]{Pattern: "POST /progress", From: Holders, Idempotent: true, Timeout: 30 * time.Second}
-	// Warm asks for a copy of the state of a running service.
+	// Warm asks for a preliminary copy of a running service's data, before the service moves.
 	Warm = Call[WarmRequest, WarmCopy]{Pattern: "POST /warm", From: Holders}
-	// Logins has the node of a database make the logins that State lists.
+	// Logins asks a database's node to create the database users that State lists.
 	Logins = Call[LoginsRequest, None]{Pattern: "POST /logins", From: Members, Idempotent: true}
-	// Promise asks a node not to promote its replica of a component for the time of a lease. The primary's node calls it.
+	// Promise asks a node not to promote its replica for the duration of a lease. The primary's node calls it.
 	Promise = Call[Text, None]{Pattern: "POST /promise", From: Concerned, Idempotent: true}
 )
 
-// AheadRequest names a component, and the generation that endangers it.
+// AheadRequest identifies a service's data, and the deployment generation that is about to change it.
 type AheadRequest struct {
 	System     string `json:"system"`
 	Service    string `json:"service"`
@@ -75,14 +74,14 @@ type AheadRequest struct {
 	Generation uint64 `json:"generation"`
 }
 
-// LockRequest names an instance.
+// LockRequest identifies the instance that is about to be replaced.
 type LockRequest struct {
 	System   string `json:"system"`
 	Service  string `json:"service"`
 	Instance string `json:"instance"`
 }
 
-// VisitRequest names a published port of an instance. Without Request the visit only connects.
+// VisitRequest identifies a published port of an instance. If Request is false, the probe only connects, and sends no HTTP request.
 type VisitRequest struct {
 	System   string `json:"system"`
 	Service  string `json:"service"`
@@ -91,42 +90,42 @@ type VisitRequest struct {
 	Request  bool   `json:"request,omitempty"`
 }
 
-// ProgressRequest is about the other services of a system that are starting too, or listen on one of Ports.
+// ProgressRequest asks about the other services of a system that are also starting, or that listen on one of Ports.
 type ProgressRequest struct {
 	System  string        `json:"system"`
 	Service string        `json:"service"`
-	Ports   []int         `json:"ports,omitempty"` // to which Service has connections
+	Ports   []int         `json:"ports,omitempty"` // the ports to which Service has open connections
 	Within  time.Duration `json:"within_ns"`
 }
 
 func (q ProgressRequest) service() (system, service string) { return q.System, q.Service }
 
-// ProgressAnswer names one whose data have changed within that time, if there is any.
+// ProgressAnswer names a service whose data has changed within ProgressRequest.Within, if there is one.
 type ProgressAnswer struct {
 	Service string        `json:"service,omitempty"`
-	Idle    time.Duration `json:"idle_ns,omitempty"` // since the change
+	Idle    time.Duration `json:"idle_ns,omitempty"` // time since the last change
 }
 
-// WarmRequest is a system, a service and a container.
+// WarmRequest identifies a service's data by system, service and container.
 type WarmRequest [3]string
 
-// WarmCopy is a snapshot of a state that may be changing.
+// WarmCopy is a snapshot taken while the service was running, so it may be inconsistent.
 type WarmCopy struct {
 	ID    string `json:"id"`
-	Fresh uint64 `json:"fresh"` // bytes that the store of its node did not have
-	Size  int64  `json:"size"`  // bytes that it takes on a disk
+	Fresh uint64 `json:"fresh"` // bytes that were new to the store of the node that took it
+	Size  int64  `json:"size"`  // bytes that the data takes on a disk
 
 	Encrypted bool   `json:"encrypted,omitempty"`
-	Remote    string `json:"remote,omitempty"` // that has it in place of the node
+	Remote    string `json:"remote,omitempty"` // the backup remote that has the snapshot instead of the node, if any
 }
 
-// LoginsRequest names the instance of a database.
+// LoginsRequest identifies a database instance.
 type LoginsRequest struct {
 	Instance string `json:"instance"`
 }
 
-// aboutService is the request of a call from Holders or Users.
-type aboutService interface {
+// serviceScopedRequest names the service that a request is about. Requests of calls from Holders or Users must implement it.
+type serviceScopedRequest interface {
 	service() (system, service string)
 }
 

@@ -19,50 +19,50 @@ import (
 
 const membersHint = "See isonomia members."
 
-// Cluster is one node's view of all nodes, for calls that may be answered either by another node or by this node itself.
+// Cluster is one node's view of the cluster, for calls that the local node may have to answer itself.
 type Cluster struct {
 	Self  string
 	Peers *peer.Client
 	Raft  Raft
 
 	Name         func(node string) string
-	QueryTimeout func(lan time.Duration) time.Duration // extends a timeout for the round trips of slow links
+	QueryTimeout func(lan time.Duration) time.Duration // extends a LAN timeout for slow links
 	AsError      func(error) *api.Error                // converts a local error to the form in which another node would receive it
 
 	whyAbsent  func(node string) string
 	forSession bool
 }
 
-// ForSession returns a Cluster for which Proxy uses mesh.ProtoSession.
+// ForSession returns a copy of cl with which Proxy uses mesh.ProtoSession.
 func (cl Cluster) ForSession() Cluster {
 	cl.forSession = true
 	return cl
 }
 
-// Skipping returns a Cluster that does not call the nodes for which why returns a reason, such as that the node is down.
+// Skipping returns a copy of cl that does not call the nodes for which why returns a reason.
 func (cl Cluster) Skipping(why func(node string) string) Cluster {
 	cl.whyAbsent = why
 	return cl
 }
 
-// AbsentError is the error for a node that was not called. Its text is the reason.
+// AbsentError is the reason why a node was skipped; see Cluster.Skipping.
 type AbsentError string
 
 func (e AbsentError) Error() string { return string(e) }
 
-// On sends the call to one node, without retrying, or runs here if that is this node. If the node does not answer, the error names it.
+// On runs a call once on the given node; if that is the local node, it calls here instead. If the node does not answer, the error names it.
 func On[Q, A any](ctx context.Context, c Call[Q, A], cl Cluster, node string, q Q, here Func[Q, A]) (answer A, err error) {
 	if node == cl.Self {
 		return here(ctx, q)
 	}
-	if Spec(c).wasForwarded(ctx) { // forward only once, or two nodes that disagree would pass the call back and forth
+	if Spec(c).wasForwarded(ctx) { // do not forward twice, or two nodes with different States would pass the call back and forth
 		return answer, &api.Error{Code: api.CodeConflict, Message: "the service has just moved to another node", Hint: "Try again."}
 	}
 	answer, err = askUnlessAbsent(ctx, c, cl, node, q)
 	return answer, cl.explain(node, err)
 }
 
-// OnEach sends the call to all the nodes in parallel, without retrying. For this node it runs here instead.
+// OnEach runs a call once on each of the nodes, in parallel. For the local node, it calls here instead.
 func OnEach[Q, A any](ctx context.Context, c Call[Q, A], cl Cluster, nodes []string, q Q, here Func[Q, A]) Answers[A] {
 	if c.Timeout > 0 {
 		var cancel context.CancelFunc
@@ -90,8 +90,8 @@ func askUnlessAbsent[Q, A any](ctx context.Context, c Call[Q, A], cl Cluster, no
 	return Ask(ctx, c, cl.Peers, node, q)
 }
 
-// Proxy makes the call with the headers of r, and copies the response or the upgraded connection to w. If it returns an error, it has written
-// nothing.
+// Proxy forwards r to a node as the given call, and copies the response or the upgraded connection to w. If it returns an error, nothing has been
+// written.
 func Proxy[Q, A any](c Call[Q, A], w http.ResponseWriter, r *http.Request, cl Cluster, node string, q Q, header http.Header) error {
 	body, err := Spec(c).encode(q)
 	if err != nil {
@@ -107,7 +107,7 @@ func Proxy[Q, A any](c Call[Q, A], w http.ResponseWriter, r *http.Request, cl Cl
 		transport = cl.Peers.SessionTransport()
 	}
 	proxy := &httputil.ReverseProxy{Transport: transport, FlushInterval: -1,
-		ErrorLog: log.New(io.Discard, "", 0), // nothing is logged: the client sees that the stream has broken off
+		ErrorLog: log.New(io.Discard, "", 0), // no logging is needed: the client sees the stream break off
 		Rewrite: func(pr *httputil.ProxyRequest) {
 			pr.Out.Method, pr.Out.URL = method, to
 			pr.Out.Body, pr.Out.ContentLength = io.NopCloser(bytes.NewReader(body)), int64(len(body))
@@ -118,10 +118,10 @@ func Proxy[Q, A any](c Call[Q, A], w http.ResponseWriter, r *http.Request, cl Cl
 	return cl.explain(node, err)
 }
 
-// Answers has each node's result of OnEach, in the order in which the nodes were given.
+// Answers are the results of OnEach, in the order of its nodes argument.
 type Answers[A any] []peer.Answer[A]
 
-// Split returns the values of the nodes that answered, and for each other node the reason why it did not, both by node id.
+// Split returns the successful answers, and the reason for each missing answer, both by node id.
 func (all Answers[A]) Split() (values map[string]A, missing map[string]string) {
 	values, missing = map[string]A{}, map[string]string{}
 	for _, a := range all {
@@ -158,7 +158,7 @@ func whyUnanswered(err error) string {
 	return Silent
 }
 
-// explain turns a failure to reach a node into an error for users. An error that the node itself returned is left unchanged.
+// toUserError converts a failure to reach a node into an error for users. An *api.Error from the node itself is returned unchanged.
 func (cl Cluster) explain(node string, err error) error {
 	if err == nil || errors.As(err, new(*api.Error)) {
 		return err
@@ -167,7 +167,7 @@ func (cl Cluster) explain(node string, err error) error {
 		return &api.Error{Code: api.CodeUnreachable, Message: "ask " + cl.Name(node) + ": " + whyUnanswered(err), Hint: membersHint}
 	}
 	if transport := (*url.Error)(nil); errors.As(err, &transport) {
-		err = transport.Err // without the URL
+		err = transport.Err // drop the internal URL
 	}
 	return &api.Error{Code: api.CodeUnreachable, Message: fmt.Sprintf("node %s does not answer: %v", cl.Name(node), err), Hint: membersHint}
 }

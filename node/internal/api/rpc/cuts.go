@@ -7,30 +7,30 @@ import (
 	"github.com/isonomia-mesh/isonomia/model/state"
 )
 
-// Between the nodes of an application.
+// Calls between the nodes that take a snapshot group (cut) of an application.
 var (
-	// Cut has a node take its part in a cut. The answers are by the keys of the instances.
+	// Cut asks a node to take its snapshots for a snapshot group. The answers are keyed by instance key.
 	Cut = Call[CutRequest, map[string]CutAnswer]{Pattern: "POST /cut", From: Holders}
-	// Meet tells the lead of a cut that a node has reached a step, and returns when all have.
+	// Meet is a barrier: it tells the coordinator of a snapshot group that the caller has reached a step, and returns when all nodes have.
 	Meet = Call[MeetRequest, state.Cut]{Pattern: "POST /meet", From: Concerned}
 )
 
-// CutRequest describes a cut of the stores of an application.
+// CutRequest describes a snapshot group: snapshots of an application's volumes and databases, taken at the same moment.
 type CutRequest struct {
 	System  string         `json:"system"`
-	Service string         `json:"service"` // of the first part, which is the cause of the cut
+	Service string         `json:"service"` // the service of the first part, which triggered the snapshot group
 	Parts   []plan.CutPart `json:"parts"`
 	Why     string         `json:"why"`
-	Before  uint64         `json:"before"`  // as in state.Snapshot
-	Every   time.Duration  `json:"every"`   // of the schedule that asks; 0: none does
-	ForAll  bool           `json:"for_all"` // a person has asked for several stores
-	Lead    string         `json:"lead"`    // id of a node
-	Ticket  string         `json:"ticket"`  // for Meet
+	Before  uint64         `json:"before"`  // see state.Snapshot.Before
+	Every   time.Duration  `json:"every"`   // interval of the schedule that requested the group; 0 if no schedule did
+	ForAll  bool           `json:"for_all"` // a user has asked for several volumes or databases
+	Lead    string         `json:"lead"`    // id of the coordinating node
+	Ticket  string         `json:"ticket"`  // identifies this group in Meet calls
 }
 
 func (q CutRequest) service() (system, service string) { return q.System, q.Service }
 
-// CutAnswer is the snapshot of one store, or why it has none.
+// CutAnswer is the snapshot of one volume or database, or the reason why it failed.
 type CutAnswer struct {
 	Snapshot state.Snapshot `json:"snapshot"`
 	New      bool           `json:"new"`
@@ -39,18 +39,18 @@ type CutAnswer struct {
 	Failure  string         `json:"failure"`
 }
 
-// CutStep is a point at which the nodes of a cut wait for each other.
+// CutStep is a barrier at which the nodes of a snapshot group wait for each other.
 type CutStep int
 
-// The steps, in order.
+// The steps of a snapshot group, in order.
 const (
-	CutWarm   CutStep = 0 // the stores were copied in use
-	CutHeld   CutStep = 1 // nothing else works on them
-	CutFrozen CutStep = 2 // their writers are paused
-	CutMarked CutStep = 3 // archives have recorded their positions
+	CutWarm   CutStep = 0 // a preliminary copy of the data was made while it was in use
+	CutHeld   CutStep = 1 // no other operation works on the data
+	CutFrozen CutStep = 2 // the programs that write the data are paused
+	CutMarked CutStep = 3 // the databases' log archives have recorded their positions
 )
 
-// MeetRequest names a step. Apart are the services that do not belong in the cut after all.
+// MeetRequest names the step that the caller has reached. Apart lists the services that turn out not to belong in the snapshot group.
 type MeetRequest struct {
 	Ticket string   `json:"ticket"`
 	Step   CutStep  `json:"step"`

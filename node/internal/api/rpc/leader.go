@@ -12,20 +12,20 @@ import (
 	"github.com/isonomia-mesh/isonomia/node/peer"
 )
 
-const leaderPause = 50 * time.Millisecond
+const leaderRetryPause = 50 * time.Millisecond
 
-// notLeaderText stands for api.Error.NotLeader in releases before State version 17. They send it, and look for it.
+// notLeaderText is the message that releases before State version 17 send and check, instead of api.Error.NotLeader.
 const notLeaderText = "the leader has just changed"
 
-// errNotLeader says that a call was not begun.
+// errNotLeader tells the caller that this node is not the leader, and has not started the call.
 var errNotLeader = &api.Error{Code: api.CodeNoQuorum, NotLeader: true, Message: notLeaderText}
 
-// isNotLeader recognises the errNotLeader of any release.
+// isNotLeader reports whether refusal is the errNotLeader of this or an earlier release.
 func isNotLeader(refusal *api.Error) bool {
 	return refusal.NotLeader || refusal.Message == notLeaderText
 }
 
-// Raft finds the leader: see raftfsm.Node.
+// Raft is the part of raftfsm.Node that finds the leader.
 type Raft interface {
 	IsLeader() bool
 	WithLeader(ctx context.Context, f func(ctx context.Context, leader string) error) error
@@ -33,8 +33,8 @@ type Raft interface {
 	CommitTimeout(lan time.Duration) time.Duration
 }
 
-// OnLeader has the leader answer the call; here does so if this node leads. Until Timeout it follows changes of the
-// leader, as far as the call may be repeated. A call without a Timeout is tried once, for as long as it takes.
+// OnLeader runs a call on the leader; if the local node leads, it calls here. Until Timeout it retries across leader changes, as far as the call may
+// be repeated. A call without a Timeout is tried once, with no time limit.
 func OnLeader[Q, A any](ctx context.Context, c Call[Q, A], cl Cluster, q Q, here Func[Q, A]) (A, error) {
 	if c.Timeout == 0 {
 		answer, _, err := tryLeader(ctx, c, cl, q, here)
@@ -48,18 +48,18 @@ func OnLeader[Q, A any](ctx context.Context, c Call[Q, A], cl Cluster, q Q, here
 			return answer, err
 		}
 		if errors.Is(err, context.DeadlineExceeded) {
-			c.FirstTry *= 3 // a busy leader would begin anew, and be too late again
+			c.FirstTry *= 3 // with the same limit, a busy leader would start over and be too late again
 		}
-		if wait.For(ctx, leaderPause); ctx.Err() != nil {
+		if wait.For(ctx, leaderRetryPause); ctx.Err() != nil {
 			return answer, err
 		}
 	}
 }
 
-// tryLeader also reports whether another try after an error is both safe and of use.
+// tryLeader makes one attempt of OnLeader. again reports whether a retry is both safe and useful.
 func tryLeader[Q, A any](ctx context.Context, c Call[Q, A], cl Cluster, q Q, here Func[Q, A]) (answer A, again bool, err error) {
 	if onlyTry := !c.Idempotent || c.Timeout == 0; onlyTry {
-		if _, err := cl.Raft.Read(ctx); err != nil { // waits for an election, so that the try is not spent on a dead leader
+		if _, err := cl.Raft.Read(ctx); err != nil { // Read waits out an election, so that the only attempt is not wasted on a dead leader
 			return answer, true, err
 		}
 	}
@@ -68,7 +68,7 @@ func tryLeader[Q, A any](ctx context.Context, c Call[Q, A], cl Cluster, q Q, her
 		repeatable := c.Idempotent || errors.Is(err, keyring.ErrExposed)
 		return answer, err != nil && repeatable && cl.AsError(err).Code == api.CodeNoQuorum, err
 	}
-	if Spec(c).wasForwarded(ctx) { // its sender looks for the leader
+	if Spec(c).wasForwarded(ctx) { // do not forward twice; the original sender finds the new leader
 		return answer, false, errNotLeader
 	}
 	if c.FirstTry > 0 {
@@ -78,7 +78,7 @@ func tryLeader[Q, A any](ctx context.Context, c Call[Q, A], cl Cluster, q Q, her
 	}
 	repeatable := true
 	err = cl.Raft.WithLeader(ctx, func(ctx context.Context, leader string) (err error) {
-		answer, repeatable, err = try(ctx, c, cl.Peers, leader, q)
+		answer, repeatable, err = askOnce(ctx, c, cl.Peers, leader, q)
 		return err
 	})
 	var refusal *api.Error

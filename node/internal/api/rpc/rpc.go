@@ -1,7 +1,7 @@
-// Package rpc declares the calls between nodes. Both ends use the declaration: it has the types, who may call, and
-// whether the call may be repeated.
+// Package rpc declares the calls between nodes. Client and server share each declaration, which has the request and response types, who may call, and
+// whether the call may be retried.
 //
-// Nodes of different releases talk to each other during an upgrade, so a pattern and its encoding never change.
+// Nodes of different releases talk to each other during an upgrade, so a call's pattern and encoding must never change.
 package rpc
 
 import (
@@ -16,56 +16,55 @@ import (
 // Callers says which nodes may make a call. The zero value admits none.
 type Callers int
 
-// Callers.
+// The values of Callers.
 const (
-	Members   Callers = iota + 1 // also workers
-	Managers                     // no workers
-	Holders                      // managers, and the nodes of the service that the request is about
-	Users                        // as Holders, and the nodes of that service's dependents
-	Concerned                    // any member reaches the handler, which serves only what concerns that node
-	AsRoute                      // a route of the public API, which has its own right and handler
+	Members   Callers = iota + 1 // any member, including workers
+	Managers                     // only manager nodes
+	Holders                      // managers, and the nodes that run the service that the request is about
+	Users                        // like Holders, plus the nodes that run a service that depends on it
+	Concerned                    // any member, but the handler must serve only what concerns the calling node
+	AsRoute                      // a route of the public API, which has its own authorisation and handler
 )
 
-// Spec is a declaration without its types.
+// Spec is the declaration of a call, without its request and response types.
 type Spec struct {
-	Pattern string // method and path
+	Pattern string // HTTP method and path
 	From    Callers
 
-	// Idempotent allows sending the call again after it may have arrived. A GET must be so: net/http repeats those.
+	// Idempotent allows resending the call after it may have arrived. A GET must be idempotent, because net/http retries GETs by itself.
 	Idempotent bool
-	Bulk       bool // it has separate streams, so that short calls do not wait behind it
-	CBOR       bool // in place of JSON
+	Bulk       bool // uses separate streams, so that short calls do not wait behind it
+	CBOR       bool // encode with CBOR instead of JSON
 
-	// Timeout bounds OnLeader and OnEach on a LAN; slow links add to it. 0 leaves that to the context.
+	// Timeout limits OnLeader and OnEach on a LAN, and is extended for slow links. With 0, only the context limits them.
 	Timeout time.Duration
-	// FirstTry is how long OnLeader waits for another node before it sends the call again. 0 is all of Timeout.
+	// FirstTry is how long OnLeader waits for a remote leader before it resends the call. 0 means the whole Timeout.
 	FirstTry time.Duration
 
 	query string
 }
 
-// Call declares a call with the request Q and the answer A. []byte and Text travel as they are, None as no body, and
-// other types as JSON.
+// Call declares a call with request type Q and response type A. []byte and Text are sent unchanged, None as an empty body, and other types as JSON.
 //
-// Functions make and serve it. A method would be compiled for each declared call, in each package that sees the call.
+// Calls are made and served by functions and not by methods, because a method would be compiled for each declared call, in each package that sees it.
 type Call[Q, A any] Spec
 
 type (
-	// None is an absent body.
+	// None is the type of an empty request or response body.
 	None struct{}
-	// Text is a string without quotes.
+	// Text is a body that is a plain string, without JSON quoting.
 	Text string
-	// Stream is a body of any length: see Open and Send.
+	// Stream marks a streamed body of any length; see Open and Send.
 	Stream struct{}
 )
 
-// WithQuery returns the call with parameters in its URL.
+// WithQuery returns a copy of the call with the given URL query parameters.
 func (c Call[Q, A]) WithQuery(query url.Values) Call[Q, A] {
 	c.query = query.Encode()
 	return c
 }
 
-// Within returns the call with another Timeout.
+// Within returns a copy of the call with a different Timeout.
 func (c Call[Q, A]) Within(timeout time.Duration) Call[Q, A] {
 	c.Timeout = timeout
 	return c

@@ -10,23 +10,23 @@ import (
 	"github.com/isonomia-mesh/isonomia/node/peer"
 )
 
-// Func answers a call.
+// Func is a function that serves a call.
 type Func[Q, A any] = func(context.Context, Q) (A, error)
 
-// Handler is a declaration with the function that answers it.
+// Handler pairs the declaration of a call with the function that serves it.
 type Handler struct {
 	Spec
 	serve func(Gate, http.ResponseWriter, *http.Request) error
 }
 
-// Gate admits the Callers of a declaration. Its checks return an error unless the context is that of such a node.
+// Gate authorises incoming calls. Each check returns an error unless the calling node, taken from the context, has that role.
 type Gate struct {
 	Manager      func(ctx context.Context) error
 	Holder, User func(ctx context.Context, system, service string) error
 	Refuse       func(http.ResponseWriter, error)
 }
 
-// Mux returns what answers on the streams for short calls, and on those for Bulk. public answers the calls AsRoute.
+// Mux returns the HTTP handlers for short calls and for Bulk calls. public serves the calls that are declared AsRoute.
 func (g Gate) Mux(handlers []Handler, public http.Handler) (short, bulk http.Handler) {
 	shortMux, bulkMux := http.NewServeMux(), http.NewServeMux()
 	for _, h := range handlers {
@@ -48,11 +48,11 @@ func (g Gate) Mux(handlers []Handler, public http.Handler) (short, bulk http.Han
 
 type forwardedKey struct{}
 
-// wasForwarded reports whether ctx is that of this same call, from another node.
+// wasForwarded reports whether ctx belongs to this same call, received from another node.
 func (s Spec) wasForwarded(ctx context.Context) bool { return ctx.Value(forwardedKey{}) == s.Pattern }
 
-func (g Gate) admit(ctx context.Context, from Callers, request any) error {
-	switch about, named := request.(aboutService); {
+func (g Gate) authorize(ctx context.Context, from Callers, request any) error {
+	switch about, named := request.(serviceScopedRequest); {
 	case from == Members, from == Concerned:
 		return nil
 	case from == Managers:
@@ -67,7 +67,7 @@ func (g Gate) admit(ctx context.Context, from Callers, request any) error {
 	return &api.Error{Code: api.CodeDenied, Message: "this request is not allowed from another node"}
 }
 
-// Serve answers the call with f.
+// Serve returns a Handler that serves the call with f.
 func Serve[Q, A any](c Call[Q, A], f Func[Q, A]) Handler {
 	return serveBody(c, func(ctx context.Context, q Q, _ []byte) ([]byte, error) {
 		answer, err := f(ctx, q)
@@ -78,7 +78,7 @@ func Serve[Q, A any](c Call[Q, A], f Func[Q, A]) Handler {
 	})
 }
 
-// ServeEncoded is Serve for a function whose released signature has the bodies as bytes.
+// ServeEncoded is like Serve, for a function whose released signature takes and returns the encoded bodies.
 func ServeEncoded[Q, A any](c Call[Q, A], f Func[[]byte, []byte]) Handler {
 	return serveBody(c, func(ctx context.Context, _ Q, body []byte) ([]byte, error) { return f(ctx, body) })
 }
@@ -86,33 +86,33 @@ func ServeEncoded[Q, A any](c Call[Q, A], f Func[[]byte, []byte]) Handler {
 func serveBody[Q, A any](c Call[Q, A], f func(context.Context, Q, []byte) ([]byte, error)) Handler {
 	return Handler{Spec(c), func(g Gate, w http.ResponseWriter, r *http.Request) error {
 		var q Q
-		body, err := Spec(c).accept(g, w, r, &q)
+		body, err := Spec(c).authorizeAndRead(g, w, r, &q)
 		if err != nil {
 			return err
 		}
 		answer, err := f(r.Context(), q, body)
 		if err == nil {
-			_, _ = w.Write(answer) // the caller has gone
+			_, _ = w.Write(answer) // a write error only means that the caller has disconnected
 		}
 		return err
 	}}
 }
 
-// ServeStream is Serve for an answer that is a Stream. f returns an error only if it has written nothing.
+// ServeStream is like Serve, for a response that is a Stream. f may return an error only if it has written nothing.
 func ServeStream[Q, A any](c Call[Q, A], f func(context.Context, http.ResponseWriter, Q) error) Handler {
 	return Handler{Spec(c), func(g Gate, w http.ResponseWriter, r *http.Request) error {
 		var q Q
-		if _, err := Spec(c).accept(g, w, r, &q); err != nil {
+		if _, err := Spec(c).authorizeAndRead(g, w, r, &q); err != nil {
 			return err
 		}
 		return f(r.Context(), w, q)
 	}}
 }
 
-// ServeRaw is Serve for a handler that reads the request itself.
+// ServeRaw is like Serve, for an HTTP handler that reads the request itself.
 func ServeRaw[Q, A any](c Call[Q, A], h http.HandlerFunc) Handler {
 	return Handler{Spec(c), func(g Gate, w http.ResponseWriter, r *http.Request) error {
-		if err := g.admit(r.Context(), c.From, nil); err != nil {
+		if err := g.authorize(r.Context(), c.From, nil); err != nil {
 			return err
 		}
 		h(w, r)
@@ -120,27 +120,27 @@ func ServeRaw[Q, A any](c Call[Q, A], h http.HandlerFunc) Handler {
 	}}
 }
 
-// accept admits the caller and reads the request into q. It reads first only if the right depends on the request.
-func (s Spec) accept(g Gate, w http.ResponseWriter, r *http.Request, q any) (body []byte, err error) {
-	if _, named := q.(aboutService); !named {
-		if err := g.admit(r.Context(), s.From, nil); err != nil {
+// authorizeAndRead checks the caller and decodes the request into q. It reads the body first only if authorisation depends on the request.
+func (s Spec) authorizeAndRead(g Gate, w http.ResponseWriter, r *http.Request, q any) (body []byte, err error) {
+	if _, named := q.(serviceScopedRequest); !named {
+		if err := g.authorize(r.Context(), s.From, nil); err != nil {
 			return nil, err
 		}
-		return s.read(w, r, q)
+		return s.readRequest(w, r, q)
 	}
-	if body, err = s.read(w, r, q); err != nil {
+	if body, err = s.readRequest(w, r, q); err != nil {
 		return nil, err
 	}
-	return body, g.admit(r.Context(), s.From, q)
+	return body, g.authorize(r.Context(), s.From, q)
 }
 
-func (s Spec) read(w http.ResponseWriter, r *http.Request, q any) ([]byte, error) {
+func (s Spec) readRequest(w http.ResponseWriter, r *http.Request, q any) ([]byte, error) {
 	limit := int64(peer.MaxBody)
-	if s.From == Managers { // the order of a drill is as large as a model
+	if s.From == Managers { // a request for a restore drill is as large as a deployment's model
 		limit = api.MaxRequest
 	}
 	body, err := io.ReadAll(http.MaxBytesReader(w, r.Body, limit))
-	omitted := r.Method == http.MethodGet && len(body) == 0 // by an earlier release
+	omitted := r.Method == http.MethodGet && len(body) == 0 // earlier releases send some GETs without a body
 	if err == nil && !omitted {
 		err = s.decode(body, q)
 	}

@@ -156,10 +156,10 @@ func TestRemoteHasOneWriter(t *testing.T) {
 func TestFormerLeaderCommitsAndDeletesNothing(t *testing.T) {
 	onSite(t, func(t *testing.T, s *site) {
 		s.do(state.TaskBackup, "")
-		former := &worker{Manager: s.Manager, remote: s.far(), cluster: s.State().Cluster, claim: s.far().Claim - 1}
+		former := &remoteWorker{Manager: s.Manager, remote: s.far(), cluster: s.State().Cluster, claim: s.far().Claim - 1}
 		former.remote.Keep = time.Second
 		for _, task := range []state.RemoteTask{state.TaskBackup, state.TaskPrune} {
-			_, err := former.perform(t.Context(), s.State(), task, api.PruneRequest{})
+			_, err := former.runTask(t.Context(), s.State(), task, api.PruneRequest{})
 			if list, _ := s.List(t.Context(), "far"); !errors.Is(err, errClaimEnded) || len(list) != 2 {
 				t.Errorf("%s: %v; %d backups", task, err, len(list))
 			}
@@ -268,7 +268,7 @@ func TestOnlyManagersReadTheLoginOfARemote(t *testing.T) {
 		_, err := openCredentials(stored, managers)
 		must(t, err)
 		_, err = openCredentials(stored, [][]byte{[]byte(strings.Repeat("x", managersKeySize))})
-		if !errors.Is(err, errSealed) || strings.Contains(string(stored.Secret), `"login"`) {
+		if !errors.Is(err, errCredentialsLost) || strings.Contains(string(stored.Secret), `"login"`) {
 			t.Errorf("the login and the keys are readable without the managers' key: %q, %v", stored.Secret, err)
 		}
 	})

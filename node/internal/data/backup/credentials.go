@@ -14,22 +14,22 @@ import (
 
 const managersKeySize = 32
 
-var errSealed = errors.New("the backup remote's credentials and keys were lost with the manager nodes")
+var errCredentialsLost = errors.New("the backup remote's credentials and keys were lost with the manager nodes")
 
-// credentials are the content of state.RemoteConfig.Secret.
+// credentials are the login and encryption keys of a backup remote. They are stored, encrypted, in state.RemoteConfig.Secret.
 type credentials struct {
 	Login remote.Login       `json:"login"`
 	Ring  repository.KeyRing `json:"ring"`
-	// Inherited are the managers' keys of the other clusters that have written the remote.
+	// Inherited are the managers' keys of other clusters that have written to this remote. They decrypt the secrets in those clusters' backups.
 	Inherited [][]byte `json:"inherited,omitempty"`
-	// Recovered says that the cluster got the remote by a recovery. Seen is the sequence of its newest backup then; 0 = unknown.
+	// Recovered means that this cluster was recovered from a backup. Seen is the sequence number of the remote's newest backup then, or 0 if unknown.
 	Recovered bool   `json:"recovered,omitempty"`
 	Seen      uint32 `json:"seen,omitempty"`
 }
 
 func credentialsPurpose(name string) string { return "isonomia remote " + name }
 
-func (c credentials) seal(name string, managers keyring.Keyring) ([]byte, error) {
+func (c credentials) encrypt(name string, managers keyring.Keyring) ([]byte, error) {
 	plain, err := json.Marshal(c)
 	if err != nil {
 		return nil, err
@@ -40,13 +40,13 @@ func (c credentials) seal(name string, managers keyring.Keyring) ([]byte, error)
 func openCredentials(cfg state.RemoteConfig, managers keyring.Keys) (c credentials, err error) {
 	plain := managers.Open(cfg.Secret, credentialsPurpose(cfg.Name))
 	if plain == nil {
-		return c, errSealed
+		return c, errCredentialsLost
 	}
 	err = json.Unmarshal(plain, &c)
 	return c, err
 }
 
-// joinKeys returns each key once, in the order given.
+// joinKeys concatenates lists of keys, keeping their order and dropping duplicates.
 func joinKeys(lists ...[][]byte) (all [][]byte) {
 	for _, key := range slices.Concat(lists...) {
 		if !slices.ContainsFunc(all, func(have []byte) bool { return bytes.Equal(have, key) }) {

@@ -15,40 +15,40 @@ import (
 	"github.com/isonomia-mesh/isonomia/snapshotstore"
 )
 
-// The calls of a Depot to the leader, which alone has a remote's claim. Workers get no login.
+// The RPCs that a Depot sends to the leader, the only node that may write to a backup remote. Worker nodes never get a remote's credentials.
 var (
 	CallDeposit = rpc.Call[DepositRequest, int64]{Pattern: "POST /deposit", From: rpc.Concerned, Idempotent: true}
 	CallObjects = rpc.Call[ObjectsRequest, rpc.Stream]{Pattern: "POST /deposited-objects", From: rpc.Concerned, Idempotent: true, Bulk: true, CBOR: true}
 )
 
-// DepositRequest has the leader fetch from the caller what Snapshot.Remote lacks of a snapshot.
+// DepositRequest asks the leader to copy a snapshot from the calling node to the remote Snapshot.Remote. Only missing objects are copied.
 type DepositRequest struct {
 	Snapshot state.Snapshot
-	Purpose  purpose
+	Purpose  depositPurpose
 }
 
-type purpose string
+type depositPurpose string
 
 const (
-	forWarmCopy purpose = "warm"     // the files may change meanwhile, so chunks may be missing
-	forSnapshot purpose = "snapshot" // the caller adds it to the catalogue
-	forEviction purpose = "eviction" // it is in the catalogue, and the leader changes its holder
+	depositForWarmCopy depositPurpose = "warm"     // an advance copy of files that are in use, so chunks may be missing
+	depositForSnapshot depositPurpose = "snapshot" // a new snapshot, which the caller then records in State
+	depositForEviction depositPurpose = "eviction" // an existing snapshot; the leader records that the remote holds it instead of the node
 )
 
-// ObjectsRequest asks for objects of a component's snapshots.
+// ObjectsRequest asks the leader for objects of a service's snapshots from a backup remote.
 type ObjectsRequest struct {
 	Remote, Component string
 	IDs               []snapshotstore.ID
 }
 
-// Depot lets a node keep snapshots on remotes in place of its own disk.
+// Depot lets a node store snapshots on backup remotes instead of its own disk.
 type Depot struct {
-	Manager *Manager // of this node
+	Manager *Manager // this node's Manager
 	Cluster rpc.Cluster
 	Dir     string // the data directory
 }
 
-// RemoteFor returns the remote for a component's snapshots; "" if there is none. A directory on the same disk would gain nothing.
+// RemoteFor returns the backup remote that can hold a service's snapshots, or "". It skips directories on this node's disk, which save no space.
 func (d Depot) RemoteFor(component string) string {
 	for _, r := range plan.HoldingRemotes(d.Manager.cfg.Replica.State(), component) {
 		if url, err := remote.ParseURL(r.URL); err == nil && (url.Scheme != remote.Directory || !disk.Same(url.Path, d.Dir)) {
@@ -58,7 +58,7 @@ func (d Depot) RemoteFor(component string) string {
 	return ""
 }
 
-// Holding returns the remote that holds a snapshot by now; "" if none does.
+// Holding returns the backup remote that holds a snapshot according to the current State, or "" if none does.
 func (d Depot) Holding(snap state.Snapshot) string {
 	for _, now := range d.Manager.cfg.Replica.State().ComponentSnapshots(snap.CustodyKey()) {
 		if now.ID == snap.ID && now.Remote != "" {
@@ -68,29 +68,29 @@ func (d Depot) Holding(snap state.Snapshot) string {
 	return snap.Remote
 }
 
-// Deposit returns once snap.Remote has a new snapshot; of a warm copy, what has not changed meanwhile.
+// Deposit uploads a new snapshot to snap.Remote. For a warm copy (an advance copy of data in use), it skips data that has changed meanwhile.
 func (d Depot) Deposit(ctx context.Context, snap state.Snapshot, warm bool) (sent int64, err error) {
 	if warm {
-		return d.ask(ctx, DepositRequest{snap, forWarmCopy})
+		return d.requestDeposit(ctx, DepositRequest{snap, depositForWarmCopy})
 	}
-	return d.ask(ctx, DepositRequest{snap, forSnapshot})
+	return d.requestDeposit(ctx, DepositRequest{snap, depositForSnapshot})
 }
 
-// Evict makes a remote the holder of a snapshot in place of this node, and returns its name; "" if there is none.
+// Evict moves a snapshot from this node to a backup remote. It returns the remote's name, or "" if no remote can hold the snapshot.
 func (d Depot) Evict(ctx context.Context, snap state.Snapshot) (string, error) {
 	if snap.Remote = d.RemoteFor(snap.CustodyKey()); snap.Remote == "" {
 		return "", nil
 	}
-	_, err := d.ask(ctx, DepositRequest{snap, forEviction})
+	_, err := d.requestDeposit(ctx, DepositRequest{snap, depositForEviction})
 	return snap.Remote, err
 }
 
-func (d Depot) ask(ctx context.Context, q DepositRequest) (int64, error) {
+func (d Depot) requestDeposit(ctx context.Context, q DepositRequest) (int64, error) {
 	sent, err := rpc.OnLeader(ctx, CallDeposit, d.Cluster, q, func(ctx context.Context, q DepositRequest) (int64, error) {
 		return d.Manager.Deposit(ctx, d.Cluster.Self, q)
 	})
 	if api.CodeOf(err) == api.CodeNotFound {
-		err = lostError(err.Error())
+		err = dataLostError(err.Error())
 	}
 	if err != nil {
 		return 0, fmt.Errorf("remote %s: %w", q.Snapshot.Remote, err)
@@ -98,27 +98,27 @@ func (d Depot) ask(ctx context.Context, q DepositRequest) (int64, error) {
 	return sent, nil
 }
 
-// lostError says that neither the remote nor a node has a part of a snapshot. Waiting does not help.
-type lostError string
+// dataLostError means that part of a snapshot exists neither on the remote nor on any node, so retrying will not help.
+type dataLostError string
 
-func (e lostError) Error() string { return string(e) }
-func (e lostError) Unwrap() error { return snapshotstore.ErrMissing }
+func (e dataLostError) Error() string { return string(e) }
+func (e dataLostError) Unwrap() error { return snapshotstore.ErrMissing }
 
-// Sources returns the nodes that hold a snapshot, and last its remote, or else one that has it in a backup.
+// Sources returns where a snapshot can be fetched: first the nodes that hold it, then the remote that holds it or has it in a backup.
 func (d Depot) Sources(snap state.Snapshot) (all []snapshotstore.Source) {
 	if len(snap.Holders) > 0 {
 		all = d.Manager.cfg.Sources(snap.Holders)
 	}
 	name := cmp.Or(d.Holding(snap), plan.BackedUpOn(d.Manager.cfg.Replica.State(), snap))
-	return append(all, heldBy(name, snap.CustodyKey(), d.borrow))
+	return append(all, remoteSnapshotSource(name, snap.CustodyKey(), d.fetchObjectsViaLeader))
 }
 
-func (d Depot) borrow(ctx context.Context, w io.Writer, q ObjectsRequest) error {
+func (d Depot) fetchObjectsViaLeader(ctx context.Context, w io.Writer, q ObjectsRequest) error {
 	err := d.Cluster.Raft.WithLeader(ctx, func(ctx context.Context, leader string) error {
 		return Borrow(ctx, w, CallObjects, d.Cluster, leader, q, d.Manager.Lend)
 	})
 	if err != nil {
-		_, _ = d.Cluster.Raft.Read(ctx) // waits for an election, so that the next try is not spent on a dead leader
+		_, _ = d.Cluster.Raft.Read(ctx) // waits for an election, so that the next attempt does not go to a dead leader
 	}
 	return err
 }

@@ -14,11 +14,11 @@ import (
 	"github.com/isonomia-mesh/isonomia/node/api"
 )
 
-const shownNames = 20
+const maxNamesShown = 20
 
-// Describe returns a remote as the API shows it.
+// Describe converts a backup remote to its API form.
 func Describe(r state.Remote) api.Remote {
-	out := api.Remote{Name: r.Name, URL: r.URL, Keep: r.Keep, Lock: r.Lock, LimitRate: r.Rate, ReadOnly: !r.Writable(), LastBackup: orNull(r.Last.At), Damage: r.Damage.Message}
+	out := api.Remote{Name: r.Name, URL: r.URL, Keep: r.Keep, Lock: r.Lock, LimitRate: r.Rate, ReadOnly: !r.Writable(), LastBackup: timeOrNil(r.Last.At), Damage: r.Damage.Message}
 	out.Traffic, out.TrafficBefore = api.RemoteTraffic(r.Traffic), api.RemoteTraffic(r.TrafficBefore)
 	if r.Writable() {
 		out.Failure = cmp.Or(r.Tasks[state.TaskBackup].Failure.Message, r.Tasks[state.TaskPrune].Failure.Message, r.Tasks[state.TaskCheck].Failure.Message)
@@ -26,7 +26,7 @@ func Describe(r state.Remote) api.Remote {
 	return out
 }
 
-// Outcome returns the result of a task that was requested at an index of the log, once there is one.
+// Outcome returns the result of a remote's task that was requested at the given Raft log index. ended is false until the task has finished.
 func Outcome(s *state.State, name string, task state.RemoteTask, requested uint64) (out api.BackupOutcome, ended bool) {
 	r, known := s.Remotes.Get(name)
 	record := r.Tasks[task]
@@ -50,7 +50,7 @@ func Outcome(s *state.State, name string, task state.RemoteTask, requested uint6
 	return out, true
 }
 
-// ManagedStates returns the instance of each deployed managed state, by system and service.
+// ManagedStates returns one instance of each deployed service with managed data, sorted by system and service.
 func ManagedStates(s *state.State) (all []state.Instance) {
 	for system := range s.Systems.Refs("") {
 		for r := range s.SystemRefs(system) {
@@ -62,28 +62,28 @@ func ManagedStates(s *state.State) (all []state.Instance) {
 	return slices.CompactFunc(all, func(a, b state.Instance) bool { return a.CustodyKey() == b.CustodyKey() })
 }
 
-// Status says how safe an instance's state is.
+// Status reports when an instance's data was last snapshotted, verified and copied to each backup remote.
 func Status(s *state.State, r state.Instance, now time.Time) api.BackupStatus {
 	component := plan.BackedUpIn(s, r.CustodyKey())
 	newest, _ := s.NewestSnapshot(component, func(snap state.Snapshot) bool { return !snap.Bad() })
-	out := api.BackupStatus{System: r.System, Service: r.Service, LastSnapshot: orNull(newest.At), Remotes: []api.OffsiteCopy{}}
+	out := api.BackupStatus{System: r.System, Service: r.Service, LastSnapshot: timeOrNil(newest.At), Remotes: []api.OffsiteCopy{}}
 	verified, _ := s.NewestSnapshot(component, func(snap state.Snapshot) bool { return !snap.Proven.IsZero() })
 	drill, drilled := s.Drills.At(r.CustodyKey()).LastPassed()
-	out.LastVerified = orNull(slices.MaxFunc([]time.Time{verified.Proven, drill.At}, time.Time.Compare))
-	if restored := drilled && drill.Reason == ""; restored { // one with a reason was only read
-		out.LastProven, out.RestoreSeconds = orNull(drill.At), seconds(drill.Restore)
+	out.LastVerified = timeOrNil(slices.MaxFunc([]time.Time{verified.Proven, drill.At}, time.Time.Compare))
+	if restored := drilled && drill.Reason == ""; restored { // a passed drill with a reason only read the files, without restoring them
+		out.LastProven, out.RestoreSeconds = timeOrNil(drill.At), secondsPointer(drill.Restore)
 	} else if onlyRead := types.HasPlainFiles(verified.Type) && verified.Verification.Reason != ""; !onlyRead && verified.Verification.Verdict == state.VerdictVerified {
-		out.RestoreSeconds = seconds(verified.Verification.Took)
+		out.RestoreSeconds = secondsPointer(verified.Verification.Took)
 	}
 	for name, remote := range s.Remotes.Refs("") {
 		have, bad := plan.UsableCopy(s, name, component)
 		if have.ID != "" {
-			out.Remotes = append(out.Remotes, api.OffsiteCopy{Remote: name, Generation: have.Generation, AgeSeconds: seconds(max(now.Sub(have.Taken), 0)), Bad: bad})
+			out.Remotes = append(out.Remotes, api.OffsiteCopy{Remote: name, Generation: have.Generation, AgeSeconds: secondsPointer(max(now.Sub(have.Taken), 0)), Bad: bad})
 		} else if bad != 0 || remote.Writable() && !s.Policy(r.System, r.Service).NotOffsite {
 			out.Remotes = append(out.Remotes, api.OffsiteCopy{Remote: name, Bad: bad})
 		}
 		if out.LastOffsite == nil || have.Taken.After(*out.LastOffsite) {
-			out.LastOffsite = orNull(have.Taken)
+			out.LastOffsite = timeOrNil(have.Taken)
 		}
 	}
 	return out
@@ -96,14 +96,14 @@ func (m *Manager) List(ctx context.Context, name string) ([]api.Backup, error) {
 	if err != nil {
 		return nil, err
 	}
-	out, err := m.list(ctx, s, remote)
+	out, err := m.listBackups(ctx, s, remote)
 	if err != nil {
-		return nil, &api.Error{Code: api.CodeFailed, Message: fmt.Sprintf("remote %s: %v", name, err), Hint: health.RemoteHint(remote, causeOf(err))}
+		return nil, &api.Error{Code: api.CodeFailed, Message: fmt.Sprintf("remote %s: %v", name, err), Hint: health.RemoteHint(remote, failureCauseOf(err))}
 	}
 	return out, nil
 }
 
-func (m *Manager) list(ctx context.Context, s *state.State, remote state.Remote) ([]api.Backup, error) {
+func (m *Manager) listBackups(ctx context.Context, s *state.State, remote state.Remote) ([]api.Backup, error) {
 	managers, err := m.cfg.Keys.ManagersKeys(s.Cluster)
 	if err != nil {
 		return nil, err
@@ -119,7 +119,7 @@ func (m *Manager) list(ctx context.Context, s *state.State, remote state.Remote)
 	}
 	out, all := make([]api.Backup, len(refs)), make([]plan.StoredBackup, len(refs))
 	err = r.eachBackup(ctx, refs, func(i int, b Backup, damage error) {
-		out[i], all[i] = describeBackup(remote.Name, b, damage), stored(b, damage)
+		out[i], all[i] = describeBackup(remote.Name, b, damage), summarizeForRetention(b, damage)
 	})
 	if err != nil || !remote.Writable() {
 		return out, err
@@ -142,8 +142,8 @@ func describeBackup(remote string, b Backup, damage error) api.Backup {
 	return out
 }
 
-// consequences tells the operator of a new writable remote what it does, and does not do.
-func consequences(s *state.State) (warnings []string) {
+// backupCoverageWarnings returns the warnings shown when a remote becomes writable: which services get no backups, or will be restarted for them.
+func backupCoverageWarnings(s *state.State) (warnings []string) {
 	const (
 		restarted = "a daily snapshot will restart %s. With state { freeze = true } a service is only paused; offsite = false excludes it from backups"
 		unmanaged = "not backed up, because they declare no data to manage: %s. If one of these services stores data, give it a state block"
@@ -155,7 +155,7 @@ func consequences(s *state.State) (warnings []string) {
 		p, name := s.Policy(r.System, r.Service), r.System+"/"+r.Service
 		switch {
 		case r.Obsolete || r.IsMirror() || r.Spec.Type == types.Echo || r.Spec.Type == types.Package:
-		case !r.Managed && keepsDataElsewhere(r.Spec.Launch.Binds.List()):
+		case !r.Managed && usesOnlySharedVolumes(r.Spec.Launch.Binds.List()):
 		case !r.Managed:
 			services[unmanaged] = append(services[unmanaged], name)
 		case p.NotOffsite && plan.BackedUpIn(s, r.CustodyKey()) != r.CustodyKey():
@@ -168,7 +168,7 @@ func consequences(s *state.State) (warnings []string) {
 	}
 	for _, text := range state.SortedKeys(services) {
 		slices.Sort(services[text])
-		warnings = append(warnings, fmt.Sprintf(text, some(slices.Compact(services[text]), shownNames, ", ")))
+		warnings = append(warnings, fmt.Sprintf(text, joinTruncated(slices.Compact(services[text]), maxNamesShown, ", ")))
 	}
 	if s.Cluster.Recovery.Confirmed.IsZero() {
 		warnings = append(warnings, "only the recovery key can decrypt these backups if the cluster is lost, and nobody has confirmed saving it. "+
@@ -177,25 +177,25 @@ func consequences(s *state.State) (warnings []string) {
 	return warnings
 }
 
-// keepsDataElsewhere reports whether a service writes to shared volumes, which have their own backups, and names no other volume.
-func keepsDataElsewhere(binds []state.Bind) bool {
+// usesOnlySharedVolumes reports whether a service writes to shared volumes, which are backed up separately, and has no volume of its own.
+func usesOnlySharedVolumes(binds []state.Bind) bool {
 	return slices.ContainsFunc(binds, func(b state.Bind) bool { return b.Shared != "" && !b.ReadOnly }) &&
 		!slices.ContainsFunc(binds, func(b state.Bind) bool { return b.Own != "" })
 }
 
-func orNull(t time.Time) *time.Time {
+func timeOrNil(t time.Time) *time.Time {
 	if t.IsZero() {
 		return nil
 	}
 	return &t
 }
 
-func seconds(d time.Duration) *float64 {
+func secondsPointer(d time.Duration) *float64 {
 	s := float64(d.Microseconds()) / 1e6
 	return &s
 }
 
-func count(n int, noun string) string {
+func countWithNoun(n int, noun string) string {
 	if n != 1 {
 		noun += "s"
 	}

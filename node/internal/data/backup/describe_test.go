@@ -54,7 +54,7 @@ func TestDataInSharedVolumesCountAsBackedUp(t *testing.T) {
 		r.System, r.Service, r.Spec.Launch.Binds = "shop", name, state.BindsOf(binds)
 		s.Instances = s.Instances.Set(name, r)
 	}
-	if got := consequences(s); !strings.Contains(got[0], "no data to manage: shop/both, shop/none.") {
+	if got := backupCoverageWarnings(s); !strings.Contains(got[0], "no data to manage: shop/both, shop/none.") {
 		t.Error(got)
 	}
 }

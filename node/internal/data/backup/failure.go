@@ -12,23 +12,23 @@ import (
 	"github.com/isonomia-mesh/isonomia/model/state"
 )
 
-const maxMessage = 1 << 10 // bytes of a failure in State
+const maxFailureMessageBytes = 1 << 10 // limit for a failure message stored in State
 
-var errIncomplete = errors.New("the backup lacks")
+var errBackupIncomplete = errors.New("the backup lacks")
 
-var causes = []struct {
+var failureCausesByError = []struct {
 	err   error
 	cause state.FailureCause
 }{
 	{remote.ErrLogin, state.CauseLogin}, {remote.ErrDenied, state.CauseLogin}, {remote.ErrUntrusted, state.CauseLogin},
 	{remote.ErrFull, state.CauseFull}, {remote.ErrUnavailable, state.CauseUnavailable}, {remote.ErrMissing, state.CauseMissing},
-	{errSealed, state.CauseKeys}, {repository.ErrUnknownKey, state.CauseKeys}, {repository.ErrDamaged, state.CauseDamaged},
-	{errHalfTaken, state.CauseMissing}, {errIncomplete, state.CauseSource}, {remote.ErrLifecycle, state.CauseLifecycle},
+	{errCredentialsLost, state.CauseKeys}, {repository.ErrUnknownKey, state.CauseKeys}, {repository.ErrDamaged, state.CauseDamaged},
+	{errTakeOverIncomplete, state.CauseMissing}, {errBackupIncomplete, state.CauseSource}, {remote.ErrLifecycle, state.CauseLifecycle},
 	{remote.ErrCapped, state.CauseUnavailable},
 }
 
-func causeOf(err error) state.FailureCause {
-	for _, c := range causes {
+func failureCauseOf(err error) state.FailureCause {
+	for _, c := range failureCausesByError {
 		if errors.Is(err, c.err) {
 			return c.cause
 		}
@@ -36,26 +36,25 @@ func causeOf(err error) state.FailureCause {
 	return state.CauseOther
 }
 
-// remoteFails tells a failure of the whole remote from that of one tree.
-func remoteFails(err error) bool {
-	return slices.Contains([]state.FailureCause{state.CauseLogin, state.CauseFull, state.CauseUnavailable, state.CauseMissing}, causeOf(err))
+// isRemoteWideFailure reports whether err affects the whole remote, rather than one snapshot or package.
+func isRemoteWideFailure(err error) bool {
+	return slices.Contains([]state.FailureCause{state.CauseLogin, state.CauseFull, state.CauseUnavailable, state.CauseMissing}, failureCauseOf(err))
 }
 
-func failureOf(err error, now time.Time) state.RemoteFailure {
+func toRemoteFailure(err error, now time.Time) state.RemoteFailure {
 	if err == nil {
 		return state.RemoteFailure{}
 	}
-	return state.RemoteFailure{Cause: causeOf(err), Message: brief(err.Error()), Since: now}
+	return state.RemoteFailure{Cause: failureCauseOf(err), Message: sanitizeMessage(err.Error()), Since: now}
 }
 
-// brief fits a text into the log, which takes only valid UTF-8. A server may have written it.
-func brief(text string) string {
+// sanitizeMessage shortens a message, which may come from a remote server, and makes it valid UTF-8, as the Raft log requires.
+func sanitizeMessage(text string) string {
 	text = strings.Join(strings.Fields(text), " ")
-	return strings.ToValidUTF8(text[:min(len(text), maxMessage)], "")
+	return strings.ToValidUTF8(text[:min(len(text), maxFailureMessageBytes)], "")
 }
 
-// some joins the first few of a list.
-func some(list []string, most int, separator string) string {
+func joinTruncated(list []string, most int, separator string) string {
 	if more := len(list) - most; more > 0 {
 		list = append(list[:most:most], fmt.Sprintf("and %d more", more))
 	}

@@ -18,10 +18,10 @@ import (
 	"github.com/isonomia-mesh/isonomia/snapshotstore"
 )
 
-// restartPause follows a failure that could not be recorded in the log.
-const restartPause = 2 * time.Second
+// workerRestartDelay is the pause before a remote's worker restarts after a failure that could not be recorded in the Raft log.
+const workerRestartDelay = 2 * time.Second
 
-// Replica is this node's part in the replicated log.
+// Replica gives access to this node's copy of the replicated State.
 type Replica interface {
 	State() *state.State
 	Read(context.Context) (*state.State, error)
@@ -35,14 +35,14 @@ type Keys interface {
 	RecoveryRecipients(state.Cluster) ([]trust.RecoveryRecipient, error)
 }
 
-// Config is what a Manager needs.
+// Config holds the dependencies of a Manager.
 type Config struct {
 	Replica Replica
 	Keys    Keys
 	Store   *snapshotstore.Store
-	// Sources returns those of the given nodes that are up, except this one. nil stands for all nodes.
+	// Sources returns a source of objects for each of the given nodes that is up, except this node. A nil list means all nodes.
 	Sources func(nodes []string) []snapshotstore.Source
-	// RoundTrips returns the latest round trips to the nodes that uploads must not cut off.
+	// RoundTrips returns the latest round-trip times to the nodes whose connections an upload must not starve.
 	RoundTrips func() map[string]time.Duration
 	// NotSharing returns the names of the managers for which SharesDirectory fails.
 	NotSharing func(ctx context.Context, remote string) []string
@@ -50,42 +50,42 @@ type Config struct {
 	Log        *slog.Logger
 }
 
-// Manager does the cluster's work on remotes. Its methods work only on the leader.
+// Manager runs the cluster's backups, prunes and checks on its backup remotes. Its methods work only on the leader.
 type Manager struct {
-	cfg      Config
-	now      func() time.Time // dates what is written to remotes
-	uploads  sync.Map         // api.BackupProgress by the name of the remote
-	sources  sync.Map         // the *state.State that is being backed up, by the name of the remote
-	workers  sync.Map         // *worker with a claim, by the name of the remote
-	streamed sync.Map         // when each *state.Snapshot was deposited that may not be in State yet
+	cfg             Config
+	now             func() time.Time // the clock for timestamps written to remotes
+	uploads         sync.Map         // api.BackupProgress by the name of the remote
+	sources         sync.Map         // the *state.State that is being backed up, by the name of the remote
+	workers         sync.Map         // the *worker that has claimed each remote, by the remote's name
+	pendingDeposits sync.Map         // upload time of each deposited *state.Snapshot that may not be in State yet
 }
 
-// New returns a Manager that does nothing before Lead.
+// New returns a Manager. Its workers start only with Lead.
 func New(cfg Config) *Manager { return &Manager{cfg: cfg, now: time.Now} }
 
 func (m *Manager) keyring() keyring.Keyring {
 	return keyring.New(m.cfg.Replica.State, m.cfg.Keys.ManagersKeys)
 }
 
-// Lead works on each remote apart from the others, until ctx ends with the term.
+// Lead runs an independent worker for each backup remote, until ctx ends with this node's term as leader.
 func (m *Manager) Lead(ctx context.Context, _ uint64) {
 	changed, stop := m.cfg.Replica.Watch()
 	defer stop()
 	var workers sync.WaitGroup
 	defer workers.Wait()
-	var running sync.Map // names
+	var running sync.Map // names of the remotes that have a worker
 	ended := make(chan struct{}, 1)
 	for ctx.Err() == nil {
 		s := m.cfg.Replica.State()
 		for name := range s.Remotes.Refs("") {
-			if keyring.Exposed(s.Cluster) { // a removed manager would know a new key
+			if keyring.Exposed(s.Cluster) { // wait for the key rotation: a removed manager could still learn a new backup key
 				break
 			}
 			if _, has := running.LoadOrStore(name, true); has {
 				continue
 			}
 			workers.Go(func() {
-				m.serve(ctx, s, name)
+				m.runWorker(ctx, s, name)
 				running.Delete(name)
 				select {
 				case ended <- struct{}{}:
@@ -97,28 +97,28 @@ func (m *Manager) Lead(ctx context.Context, _ uint64) {
 	}
 }
 
-// serve works on a remote as long as its settings and the holders of its keys are those of s.
-func (m *Manager) serve(ctx context.Context, s *state.State, name string) {
+// runWorker works on a remote until its settings, or the set of managers that know its keys, differ from those in s.
+func (m *Manager) runWorker(ctx context.Context, s *state.State, name string) {
 	ctx, cancel := context.WithCancel(ctx)
 	var watching sync.WaitGroup
 	defer watching.Wait()
 	defer cancel()
-	w := &worker{Manager: m, remote: s.Remotes.At(name), cluster: s.Cluster}
+	w := &remoteWorker{Manager: m, remote: s.Remotes.At(name), cluster: s.Cluster}
 	watching.Go(func() {
 		defer cancel()
 		changed, stop := m.cfg.Replica.Watch()
 		defer stop()
-		for ctx.Err() == nil && !w.superseded(m.cfg.Replica.State()) {
+		for ctx.Err() == nil && !w.isOutdated(m.cfg.Replica.State()) {
 			wait.Until(ctx, time.Time{}, changed)
 		}
 	})
-	if err := w.run(ctx); err != nil && ctx.Err() == nil && !w.superseded(m.cfg.Replica.State()) {
+	if err := w.run(ctx); err != nil && ctx.Err() == nil && !w.isOutdated(m.cfg.Replica.State()) {
 		m.cfg.Log.Warn("a task on a backup remote failed", "remote", name, "err", err)
-		wait.For(ctx, restartPause)
+		wait.For(ctx, workerRestartDelay)
 	}
 }
 
-// propose commits one entry, and returns its index.
+// propose commits the commands as one Raft log entry, and returns its index.
 func (m *Manager) propose(ctx context.Context, cmds ...state.Command) (uint64, error) {
 	results, err := m.cfg.Replica.ProposeLocal(ctx, cmds...)
 	if err != nil {
@@ -137,8 +137,8 @@ func (m *Manager) Progress() []api.BackupProgress {
 	return all
 }
 
-// Uploading returns the keys of the snapshots that the backups under way need. Retention must spare them, or a backup
-// that takes longer than they are kept would never be whole.
+// Uploading returns the keys of the snapshots that running backups need. Retention must not delete them, or a backup that takes longer than their
+// lifetime could never complete.
 func (m *Manager) Uploading() map[string]bool {
 	keys := map[string]bool{}
 	for name, source := range m.sources.Range {

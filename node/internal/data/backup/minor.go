@@ -12,23 +12,22 @@ import (
 	"github.com/isonomia-mesh/isonomia/raftfsm/codec"
 )
 
-// A server with steady writes causes 720 backups a day, in which only WAL is new. Such a minor backup shares the State of the
-// one before it, and reads nothing from the remote.
+// A database server with steady writes causes 720 backups a day in which only WAL is new. Such a "minor" backup reuses the State of the previous
+// backup, and reads nothing from the remote.
 
-// made is a worker's last backup.
-type made struct {
+type lastBackup struct {
 	backup Backup
 	saved  savedState
 }
 
-// savedState is the State in a backup, and when it was first written.
+// savedState is the cluster State stored in a backup, and when it was first uploaded.
 type savedState struct {
 	*state.State
 	at time.Time
 }
 
-func (u *upload) isMinor() bool {
-	last := u.made
+func (u *backupRun) isWALOnlyBackup() bool {
+	last := u.lastBackup
 	follows := last.saved.State != nil && last.backup.ID == u.previous.ID
 	return follows && plan.MayBeMinor(u.from.Remotes.At(u.remote.Name), u.next.Snapshots, last.saved.at, u.now()) &&
 		sameState(plan.WithoutChains(u.from), plan.WithoutChains(last.saved.State))
@@ -40,31 +39,31 @@ func sameState(a, b *state.State) bool {
 	return errA == nil && errB == nil && sumA == sumB
 }
 
-// remember spares the next backup and retention the reading of a record.
-func (w *worker) remember(record repository.Backup, saved savedState) error {
+// cacheBackup remembers a backup that was just made, so that the next backup and retention need not read its record from the remote.
+func (w *remoteWorker) cacheBackup(record repository.Backup, saved savedState) error {
 	b, err := parseBackup(record)
 	if err != nil {
 		return err
 	}
-	w.made = made{b, saved}
+	w.lastBackup = lastBackup{b, saved}
 	w.listing.Lock()
 	defer w.listing.Unlock()
 	if w.contents == nil {
 		w.contents = map[string]plan.StoredBackup{}
 	}
-	w.contents[b.ID] = stored(b, nil)
+	w.contents[b.ID] = summarizeForRetention(b, nil)
 	return nil
 }
 
-// newest returns the newest backup whose contents are known or readable, if there is one.
-func (w *worker) newest(ctx context.Context, r *Reader) (Backup, error) {
-	if w.recalled.hasListing(ctx) {
-		if refs, err := r.Backups(ctx); err != nil || len(refs) > 0 && refs[0].ID == w.made.backup.ID {
-			return w.made.backup, err
+// newestBackup returns the newest backup that is cached or readable, or the zero Backup if there is none.
+func (w *remoteWorker) newestBackup(ctx context.Context, r *Reader) (Backup, error) {
+	if w.cache.hasListing(ctx) {
+		if refs, err := r.Backups(ctx); err != nil || len(refs) > 0 && refs[0].ID == w.lastBackup.backup.ID {
+			return w.lastBackup.backup, err
 		}
 	}
 	b, _, err := r.Newest(ctx)
-	if errors.Is(err, repository.ErrEmpty) || unreadable(err) {
+	if errors.Is(err, repository.ErrEmpty) || isPermanentReadError(err) {
 		return b, nil
 	}
 	return b, err

@@ -16,27 +16,27 @@ import (
 	"github.com/isonomia-mesh/isonomia/model/state"
 )
 
-// A remote has one writer. Among the nodes of a cluster the log says which. Among clusters the remote does: each puts a
-// marker, writers/TURN-CLUSTER.RANDOM-EPOCH, and the greatest name counts. A take-over begins the next turn. The epoch
-// lets a cluster that was rebuilt on its own machines stop the voters that it has given up.
+// A backup remote has only one writer. Within a cluster, the Raft log decides which node that is. Between clusters, the remote decides: each cluster
+// puts a marker object named writers/TURN-CLUSTER.RANDOM-EPOCH, and the greatest name wins. A take-over increments TURN. EPOCH lets a cluster that
+// was rebuilt on its own machines lock out the voters that it has abandoned.
 const (
-	markerPrefix = "writers/"
-	epochFormat  = "-%020d"
-	turnDigits   = 8
-	fenceLasts   = time.Second
-	presumedFor  = 5 * time.Minute // spans the pause between two backups of WAL
+	markerPrefix         = "writers/"
+	epochFormat          = "-%020d"
+	markerSequenceDigits = 8
+	writeAccessCacheTime = time.Second
+	ownershipCacheTime   = 5 * time.Minute // longer than the interval between two WAL backups
 )
 
 var (
 	markerName = regexp.MustCompile(`^writers/[0-8]\d{7}-[\w.-]+-\d{20}$`)
 
-	errTakenOver  = errors.New("another cluster has taken over this backup remote")
-	errHalfTaken  = errors.New("this cluster was interrupted while taking over the backup remote, or a clone of this cluster writes to it")
-	errClaimEnded = errors.New("this cluster's permission to write to the backup remote has ended")
-	errEmptied    = fmt.Errorf("%w: the remote no longer contains any data of this cluster", remote.ErrMissing)
+	errTakenOver          = errors.New("another cluster has taken over this backup remote")
+	errTakeOverIncomplete = errors.New("this cluster was interrupted while taking over the backup remote, or a clone of this cluster writes to it")
+	errClaimEnded         = errors.New("this cluster's permission to write to the backup remote has ended")
+	errRemoteEmptied      = fmt.Errorf("%w: the remote no longer contains any data of this cluster", remote.ErrMissing)
 )
 
-func marker(owner string, epoch uint64) string {
+func writerMarkerName(owner string, epoch uint64) string {
 	return markerPrefix + owner + fmt.Sprintf(epochFormat, epoch)
 }
 
@@ -44,7 +44,7 @@ func putMarker(ctx context.Context, store remote.Store, name string) error {
 	return store.Put(ctx, name, []byte(name+"\n"))
 }
 
-// lastMarker returns the marker that counts; "" if there is none.
+// lastMarker returns the greatest writer marker, which identifies the remote's current writer, or "" if there is none.
 func lastMarker(ctx context.Context, store remote.Store) (string, error) {
 	objects, err := store.List(ctx, markerPrefix)
 	for _, o := range slices.Backward(objects) {
@@ -57,16 +57,16 @@ func lastMarker(ctx context.Context, store remote.Store) (string, error) {
 
 func clusterTag(c state.Cluster) string { return fmt.Sprintf("-%.8s.", c.ID) }
 
-// nextOwner returns a name whose markers are greater than last.
+// nextOwner returns a new writer name whose markers sort after last.
 func nextOwner(last string, c state.Cluster) string {
 	digits, _, _ := strings.Cut(strings.TrimPrefix(last, markerPrefix), "-")
-	turn, _ := strconv.Atoi(digits) // 0 without a marker
-	return fmt.Sprintf("%0*d%s%.10s", turnDigits, turn+1, clusterTag(c), rand.Text())
+	turn, _ := strconv.Atoi(digits) // 0 if there is no marker yet
+	return fmt.Sprintf("%0*d%s%.10s", markerSequenceDigits, turn+1, clusterTag(c), rand.Text())
 }
 
 // assertOwner returns nil if this cluster is the remote's writer.
-func (w *worker) assertOwner(ctx context.Context, r *Reader) error {
-	own := marker(w.remote.Owner, w.cluster.Epoch)
+func (w *remoteWorker) assertOwner(ctx context.Context, r *Reader) error {
+	own := writerMarkerName(w.remote.Owner, w.cluster.Epoch)
 	last, err := lastMarker(ctx, r.store)
 	switch {
 	case err != nil:
@@ -75,40 +75,40 @@ func (w *worker) assertOwner(ctx context.Context, r *Reader) error {
 		w.owned.Store(time.Now().Unix())
 		return nil
 	case last > own:
-		return w.displacedBy(last)
+		return w.ownershipLostError(last)
 	}
-	w.recalled.forget() // more than the marker may be gone
-	if last == "" {     // to begin anew in silence would hide the loss, or fill a mount point
+	w.cache.invalidate() // other objects may have vanished with the marker
+	if last == "" {      // silently starting over would hide the loss of backups, or fill an unmounted mount point
 		refs, err := r.Backups(ctx)
 		if err != nil {
 			return err
 		}
 		if len(refs) == 0 {
-			return errEmptied
+			return errRemoteEmptied
 		}
 	}
 	return putMarker(ctx, r.store, own)
 }
 
-// presumeOwner is assertOwner before an upload. It only saves useless work, because the fence follows. So a recent answer
-// will do, unless the remote is about to be listed: an emptied one would then be claimed anew.
-func (w *worker) presumeOwner(ctx context.Context, r *Reader) error {
-	if recent := time.Since(time.Unix(w.owned.Load(), 0)).Abs() < presumedFor; recent && w.recalled.hasListing(ctx) {
+// assertOwnerCached is assertOwner for use before an upload, where it only avoids useless work, because confirmWriteAccess follows. So it accepts a
+// recent result, unless the remote is about to be listed again: an emptied remote would then be claimed anew.
+func (w *remoteWorker) assertOwnerCached(ctx context.Context, r *Reader) error {
+	if recent := time.Since(time.Unix(w.owned.Load(), 0)).Abs() < ownershipCacheTime; recent && w.cache.hasListing(ctx) {
 		return nil
 	}
 	return w.assertOwner(ctx, r)
 }
 
-// displacedBy tells another cluster's marker from one of this cluster that is not in State, or not yet.
-func (w *worker) displacedBy(last string) error {
+// ownershipLostError returns errTakenOver for another cluster's marker, and errTakeOverIncomplete for this cluster's marker that State lacks.
+func (w *remoteWorker) ownershipLostError(last string) error {
 	if strings.Contains(last, clusterTag(w.cluster)) && strings.HasSuffix(last, fmt.Sprintf(epochFormat, w.cluster.Epoch)) {
-		return errHalfTaken
+		return errTakeOverIncomplete
 	}
 	return errTakenOver
 }
 
-// fence returns nil if a majority has just confirmed this worker's claim, and the remote this cluster's.
-func (w *worker) fence(ctx context.Context, r *Reader) error {
+// confirmWriteAccess returns nil if a quorum has just confirmed this worker's claim, and the remote's marker still names this cluster.
+func (w *remoteWorker) confirmWriteAccess(ctx context.Context, r *Reader) error {
 	s, err := w.cfg.Replica.Read(ctx)
 	if err != nil || s.Remotes.At(w.remote.Name).Claim != w.claim {
 		return errors.Join(errClaimEnded, err)
@@ -116,7 +116,7 @@ func (w *worker) fence(ctx context.Context, r *Reader) error {
 	return w.assertOwner(ctx, r)
 }
 
-// fencedStore deletes nothing for a former writer. What such a one puts does no harm.
+// fencedStore refuses deletions once this node is no longer the remote's writer. Uploads by a former writer are harmless, so they are not checked.
 type fencedStore struct {
 	remote.Store
 	fence func(context.Context) error
@@ -126,24 +126,24 @@ type fencedStore struct {
 }
 
 func (f *fencedStore) Delete(ctx context.Context, name string) error {
-	if err := f.pass(ctx); err != nil {
+	if err := f.checkFence(ctx); err != nil {
 		return err
 	}
 	return f.Store.Delete(ctx, name)
 }
 
 func (f *fencedStore) DeleteBulk(ctx context.Context, names []string) map[string]bool {
-	if f.pass(ctx) != nil {
+	if f.checkFence(ctx) != nil {
 		return nil
 	}
 	return remote.DeleteBulk(ctx, f.Store, names)
 }
 
-func (f *fencedStore) pass(ctx context.Context) error {
+func (f *fencedStore) checkFence(ctx context.Context) error {
 	f.mu.Lock()
 	defer f.mu.Unlock()
-	now := time.Now().Round(0) // the monotonic clock misses a pause of the machine
-	if now.Sub(f.passed).Abs() < fenceLasts {
+	now := time.Now().Round(0) // use the wall clock, because the monotonic clock misses a pause of the machine
+	if now.Sub(f.passed).Abs() < writeAccessCacheTime {
 		return nil
 	}
 	err := f.fence(ctx)
@@ -165,6 +165,6 @@ func SharesDirectory(ctx context.Context, s *state.State, name string) error {
 		return err
 	}
 	defer store.Close()
-	_, err = store.Get(ctx, marker(cfg.Owner, s.Cluster.Epoch), 0, 1)
+	_, err = store.Get(ctx, writerMarkerName(cfg.Owner, s.Cluster.Epoch), 0, 1)
 	return err
 }

@@ -13,7 +13,7 @@ import (
 	"github.com/isonomia-mesh/isonomia/node/api"
 )
 
-// Plan says what a command for a remote would give up.
+// Plan reports which backups and snapshots would be lost by changing, pruning or removing a remote.
 func (m *Manager) Plan(ctx context.Context, req api.RemotePlanRequest) (api.RemotePlan, error) {
 	switch {
 	case req.Set != nil:
@@ -29,7 +29,7 @@ func (m *Manager) Plan(ctx context.Context, req api.RemotePlanRequest) (api.Remo
 }
 
 func planRemoval(s *state.State, name string) api.RemotePlan {
-	p := api.RemotePlan{Remote: name, Snapshots: showSnapshots(s.OnlyOnRemote(name)), LeftBehind: showSnapshots(backedUp(s, name))}
+	p := api.RemotePlan{Remote: name, Snapshots: toAPISnapshots(s.OnlyOnRemote(name)), LeftBehind: toAPISnapshots(newestBackedUpSnapshots(s, name))}
 	h := sha256.New()
 	for _, snap := range p.Snapshots {
 		fmt.Fprintln(h, snap.System, snap.Service, snap.ID)
@@ -38,23 +38,23 @@ func planRemoval(s *state.State, name string) api.RemotePlan {
 	return p
 }
 
-// Removal returns the command that removes a remote. seal is that of the plan that a person has seen, or "".
+// Removal returns the command that removes a remote. seal is the digest of the plan that the user has confirmed, or "".
 func Removal(s *state.State, name string, dropSnapshots bool, seal string) (state.RemoveRemote, error) {
 	p := planRemoval(s, name)
 	cmd := state.RemoveRemote{Name: name, DropSnapshots: len(p.Snapshots) > 0}
 	switch {
 	case !cmd.DropSnapshots:
 	case !dropSnapshots:
-		return cmd, &api.Error{Code: api.CodeConflict, Message: fmt.Sprintf("only remote %s has these snapshots: %s", name, withAges(p.Snapshots)),
+		return cmd, &api.Error{Code: api.CodeConflict, Message: fmt.Sprintf("only remote %s has these snapshots: %s", name, formatSnapshotsWithAge(p.Snapshots)),
 			Hint: "Keep the remote until the snapshots expire: isonomia backup remote set " + name + " --read-only. Or discard them with --drop-snapshots."}
 	case seal != "" && seal != p.Seal:
-		return cmd, stalePlan(name)
+		return cmd, stalePlanError(name)
 	}
 	return cmd, nil
 }
 
-// backedUp returns the newest snapshots in a remote's backups, as far as State.Offsite describes them.
-func backedUp(s *state.State, name string) (all []state.Snapshot) {
+// newestBackedUpSnapshots returns the newest snapshot of each service in a remote's backups, according to State.Offsite.
+func newestBackedUpSnapshots(s *state.State, name string) (all []state.Snapshot) {
 	copies := plan.OffsiteCopies(s, name)
 	for _, component := range state.SortedKeys(copies) {
 		have := copies[component]
@@ -68,18 +68,18 @@ func backedUp(s *state.State, name string) (all []state.Snapshot) {
 	return all
 }
 
-func showSnapshot(snap state.Snapshot) api.RemoteSnapshot {
+func toAPISnapshot(snap state.Snapshot) api.RemoteSnapshot {
 	return api.RemoteSnapshot{System: snap.System, Service: snap.Service, Generation: snap.Generation, ID: snap.ID, At: snap.At}
 }
 
-func showSnapshots(snaps []state.Snapshot) (shown []api.RemoteSnapshot) {
+func toAPISnapshots(snaps []state.Snapshot) (shown []api.RemoteSnapshot) {
 	for _, snap := range snaps {
-		shown = append(shown, showSnapshot(snap))
+		shown = append(shown, toAPISnapshot(snap))
 	}
 	return shown
 }
 
-func showBackups(all, dropped []plan.StoredBackup) (ids []string, history []api.DroppedHistory) {
+func describeDroppedBackups(all, dropped []plan.StoredBackup) (ids []string, history []api.DroppedHistory) {
 	for _, b := range dropped {
 		ids = append(ids, b.ID)
 	}
@@ -92,20 +92,20 @@ func showBackups(all, dropped []plan.StoredBackup) (ids []string, history []api.
 	return ids, history
 }
 
-func withAges(snaps []api.RemoteSnapshot) string {
+func formatSnapshotsWithAge(snaps []api.RemoteSnapshot) string {
 	var names []string
 	for _, snap := range snaps {
-		names = append(names, fmt.Sprintf("%s/%s@%d (%s old)", snap.System, snap.Service, snap.Generation, ageOf(snap.At)))
+		names = append(names, fmt.Sprintf("%s/%s@%d (%s old)", snap.System, snap.Service, snap.Generation, formatAge(snap.At)))
 	}
-	return some(names, shownNames, ", ")
+	return joinTruncated(names, maxNamesShown, ", ")
 }
 
-func ageOf(t time.Time) string {
+func formatAge(t time.Time) string {
 	return units.Duration(max(time.Since(t), time.Second).Round(time.Second))
 }
 
-// namesAll reports whether a plan's list has the contents of all the snapshots.
-func namesAll(named []api.RemoteSnapshot, snaps ...api.RemoteSnapshot) bool {
+// containsAllSnapshots reports whether a plan's list includes each of the snapshots, compared by service and content id.
+func containsAllSnapshots(named []api.RemoteSnapshot, snaps ...api.RemoteSnapshot) bool {
 	for _, snap := range snaps {
 		isSame := func(x api.RemoteSnapshot) bool {
 			return x.System == snap.System && x.Service == snap.Service && x.ID == snap.ID
@@ -117,15 +117,15 @@ func namesAll(named []api.RemoteSnapshot, snaps ...api.RemoteSnapshot) bool {
 	return true
 }
 
-// exceeds reports whether a change would give up more than the plan that a person has agreed to.
-func exceeds(now, agreed api.RemotePlan) bool {
+// exceedsAgreedPlan reports whether a change would now discard more than the plan that the user has confirmed.
+func exceedsAgreedPlan(now, agreed api.RemotePlan) bool {
 	isNew := func(id string) bool { return !slices.Contains(agreed.Backups, id) }
 	moreBackups := agreed.Unread == "" && (now.Unread != "" || slices.ContainsFunc(now.Backups, isNew))
 	newWriter := now.Writer != nil && (agreed.Writer == nil || now.Writer.SinceRecovery && !agreed.Writer.SinceRecovery)
-	return moreBackups || newWriter || !namesAll(agreed.Snapshots, now.Snapshots...)
+	return moreBackups || newWriter || !containsAllSnapshots(agreed.Snapshots, now.Snapshots...)
 }
 
-func stalePlan(name string) error {
+func stalePlanError(name string) error {
 	return &api.Error{Code: api.CodeStale, Message: "nothing was changed: the plan for remote " + name + " no longer matches what would be discarded",
 		Hint: "Repeat the command to see the new plan."}
 }

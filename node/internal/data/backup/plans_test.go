@@ -30,7 +30,7 @@ func (s *site) evictOld() state.Snapshot {
 		c.S.Snapshots = c.S.Snapshots.Set(snap.Key(), snap)
 	})
 	snap.Remote = "far"
-	_, err := s.Deposit(s.t.Context(), snap.Node, DepositRequest{snap, forEviction})
+	_, err := s.Deposit(s.t.Context(), snap.Node, DepositRequest{snap, depositForEviction})
 	must(s.t, err)
 	return snap
 }
@@ -68,7 +68,7 @@ func (s *site) readFromRemote(snap state.Snapshot) error {
 	defer store.Close()
 	root, err := snapshotstore.ParseID(snap.ID)
 	must(s.t, err)
-	return store.Fetch(s.t.Context(), root, []snapshotstore.Source{heldBy("far", snap.CustodyKey(), s.lend)}, snapshotstore.FetchOptions{})
+	return store.Fetch(s.t.Context(), root, []snapshotstore.Source{remoteSnapshotSource("far", snap.CustodyKey(), s.sendObjects)}, snapshotstore.FetchOptions{})
 }
 
 // recovered returns another cluster, which has the remote as after a recovery.

@@ -19,14 +19,14 @@ import (
 	"github.com/isonomia-mesh/isonomia/snapshotstore"
 )
 
-// retryFor is how long a call to a remote is retried. After that the task fails, shows as a problem, and is repeated.
-const retryFor = 15 * time.Second
+// remoteRetryDuration is how long a call to a remote is retried. After that the task fails, is shown as a problem, and is repeated later.
+const remoteRetryDuration = 15 * time.Second
 
-// Reader reads the backups on a remote. Close it.
+// Reader reads the backups on a remote. The caller must close it.
 type Reader struct {
-	// ManagersKeys open the secrets and the keys of snapshots in a backup's State.
+	// ManagersKeys decrypt the secrets and the snapshot keys in a backup's State.
 	ManagersKeys keyring.Keys
-	// Unsigned says that nothing proves who wrote the backups.
+	// Unsigned means that the backups have no signature that proves who wrote them.
 	Unsigned bool
 
 	url   remote.URL
@@ -35,7 +35,7 @@ type Reader struct {
 	repo  *repository.Repository
 }
 
-// Open opens one of the cluster's remotes. managers are the result of trust.Upkeep.ManagersKeys.
+// Open opens one of the cluster's backup remotes. managers is the result of trust.Upkeep.ManagersKeys.
 func Open(ctx context.Context, cfg state.RemoteConfig, managers keyring.Keys) (*Reader, error) {
 	r, err := dial(ctx, cfg, managers, remote.Options{})
 	if err != nil {
@@ -51,7 +51,7 @@ func repositoryOptions(cfg state.RemoteConfig) repository.Options {
 	return repository.Options{ReadOnly: !cfg.Writable(), Lock: cfg.Lock}
 }
 
-// dial returns a Reader without its repository.
+// dial connects to a remote, and returns a Reader whose repository is not opened yet.
 func dial(ctx context.Context, cfg state.RemoteConfig, managers keyring.Keys, opts remote.Options) (r *Reader, err error) {
 	r = &Reader{}
 	if r.creds, err = openCredentials(cfg, managers); err != nil {
@@ -61,19 +61,19 @@ func dial(ctx context.Context, cfg state.RemoteConfig, managers keyring.Keys, op
 		return nil, err
 	}
 	r.ManagersKeys = joinKeys(managers, r.creds.Inherited)
-	opts.ReadOnly, opts.Lock, opts.UploadRate, opts.RetryFor = !cfg.Writable(), repository.PutLock(cfg.Lock), cfg.Rate, retryFor
+	opts.ReadOnly, opts.Lock, opts.UploadRate, opts.RetryFor = !cfg.Writable(), repository.PutLock(cfg.Lock), cfg.Rate, remoteRetryDuration
 	r.store, err = remote.Open(ctx, r.url, r.creds.Login, opts)
 	return r, err
 }
 
-// Unlock opens any remote with a recovery key, and never writes to it.
+// Unlock opens any backup remote read-only, with a recovery key instead of the cluster's keys.
 func Unlock(ctx context.Context, url remote.URL, login remote.Login, key trust.RecoveryKey, allowUnsigned bool) (*Reader, error) {
 	return UnlockAsOf(ctx, url, login, key, allowUnsigned, time.Time{})
 }
 
-// UnlockAsOf is Unlock without the objects that reached the remote after a time, unless that is zero.
+// UnlockAsOf is like Unlock, but ignores objects that reached the remote after asOf, unless asOf is zero.
 func UnlockAsOf(ctx context.Context, url remote.URL, login remote.Login, key trust.RecoveryKey, allowUnsigned bool, asOf time.Time) (*Reader, error) {
-	store, err := remote.Open(ctx, url, login, remote.Options{ReadOnly: true, RetryFor: retryFor})
+	store, err := remote.Open(ctx, url, login, remote.Options{ReadOnly: true, RetryFor: remoteRetryDuration})
 	if err != nil {
 		return nil, err
 	}
@@ -107,7 +107,7 @@ func (r *Reader) Backups(ctx context.Context) ([]repository.BackupRef, error) {
 	return r.repo.Backups(ctx)
 }
 
-// Backup reads what one backup holds.
+// Backup reads the table of contents of one backup.
 func (r *Reader) Backup(ctx context.Context, ref repository.BackupRef) (Backup, error) {
 	record, err := r.repo.Backup(ctx, ref)
 	if err != nil {
@@ -134,15 +134,15 @@ func (r *Reader) State(ctx context.Context, b Backup) (*state.State, error) {
 	return codec.ReadState(bytes.NewReader(checkpoint))
 }
 
-// Source provides the objects of a scope.
+// Source returns a source of the backup objects in one scope: the State, the packages, or one service's data.
 func (r *Reader) Source(scope repository.Scope) snapshotstore.Source { return r.repo.Source(scope) }
 
-// SnapshotKeys returns the keys of a component in a backup's State, for snapshotstore.Store.UseStateKeys.
+// SnapshotKeys returns the keys that decrypt a service's snapshots in a backup's State, for snapshotstore.Store.UseStateKeys.
 func (r *Reader) SnapshotKeys(s *state.State, component string) [][32]byte {
 	return secrets.SnapshotKeys(s, r.ManagersKeys, component)
 }
 
-// FetchSnapshot copies a snapshot with its facts into a store that has its keys.
+// FetchSnapshot copies a snapshot and its metadata tree (Facts) into a store, which must already have the snapshot's keys.
 func (r *Reader) FetchSnapshot(ctx context.Context, into *snapshotstore.Store, snap state.Snapshot, opts snapshotstore.FetchOptions) error {
 	scope := ScopeOf(snap.CustodyKey())
 	if err := r.Fetch(ctx, into, scope, snap.ID, opts); err != nil || snap.Facts == "" {
@@ -151,7 +151,7 @@ func (r *Reader) FetchSnapshot(ctx context.Context, into *snapshotstore.Store, s
 	return r.Fetch(ctx, into, scope, snap.Facts, snapshotstore.FetchOptions{})
 }
 
-// Fetch copies one tree into a store.
+// Fetch copies one file tree from the remote into a store.
 func (r *Reader) Fetch(ctx context.Context, into *snapshotstore.Store, scope repository.Scope, tree string, opts snapshotstore.FetchOptions) error {
 	root, err := snapshotstore.ParseID(tree)
 	if err != nil {
@@ -160,7 +160,7 @@ func (r *Reader) Fetch(ctx context.Context, into *snapshotstore.Store, scope rep
 	return r.repo.Fetch(ctx, into, scope, root, opts)
 }
 
-// NameIn returns the name under which a cluster has the remote that r reads; "" if it has not.
+// NameIn returns the name that the remote read by r has in s, or "" if s has no such remote.
 func (r *Reader) NameIn(s *state.State) string {
 	for name, cfg := range s.Remotes.Refs("") {
 		if cfg.URL == r.url.String() {
@@ -170,22 +170,22 @@ func (r *Reader) NameIn(s *state.State) string {
 	return ""
 }
 
-// Recovered returns the remotes of a backup's State for a cluster that is made from it, and has the given managers'
-// keys. All are read-only. The one that r reads gets r's address, login and keys, which may be newer.
+// Recovered returns the remotes of a backup's State, read-only and re-encrypted with the managers' keys of a cluster being recovered from it. The
+// remote that r reads gets r's address, login and keys, which may be newer than those in the backup.
 func (r *Reader) Recovered(s *state.State, managers keyring.Keyring, now time.Time) (all []state.RemoteConfig, err error) {
 	for name, old := range s.Remotes.All() {
 		cfg := old.RemoteConfig
 		creds, err := openCredentials(cfg, r.ManagersKeys)
 		if err != nil {
-			continue // the original could not use it either
+			continue // the original cluster could not use this remote either
 		}
-		creds.Seen = 0 // of an earlier recovery
+		creds.Seen = 0 // clear the value of an earlier recovery
 		if creds.Ring.Repository == r.creds.Ring.Repository {
 			cfg.URL, creds = r.url.String(), r.creds
 		}
 		creds.Recovered = true
 		creds.Inherited = joinKeys(creds.Inherited, r.ManagersKeys)
-		if cfg.Secret, err = creds.seal(name, managers); err != nil {
+		if cfg.Secret, err = creds.encrypt(name, managers); err != nil {
 			return nil, err
 		}
 		if cfg.Writable() {

@@ -15,47 +15,49 @@ import (
 )
 
 const (
-	// A listing lasts longer the more it has cost, so that the bill for listings does not grow with the remote.
-	listingPerObject = time.Second
-	leastListingLife = 10 * time.Minute
+	// Larger listings are cached for longer, so that the cost of listing does not grow with the size of the remote.
+	listingCacheTimePerObject = time.Second
+	minListingCacheTime       = 10 * time.Minute
 
-	maxRecalled      = 64       // objects
-	maxRecalledBytes = 64 << 10 // of one
+	maxCachedObjects     = 64
+	maxCachedObjectBytes = 64 << 10
 )
 
-// recallingStore spares the only writer of a remote the requests whose answers it knows: the last listing with its own changes
-// since, and small objects that it has read. It does so for calls with a context from recalling. Any failure makes it forget all.
-type recallingStore struct {
+// cachingStore saves requests to a remote for its only writer. It caches the last listing, updated with the writer's own changes, and small objects
+// that were read. Only calls with a context from withCaching use the cache. Any failure clears it.
+type cachingStore struct {
 	remote.Store
 
-	listing sync.Mutex // held during a listing of all
+	listing sync.Mutex // held while the whole remote is listed
 
-	mu      sync.Mutex // guards what follows
+	mu      sync.Mutex // guards the fields below
 	objects map[string]remote.Object
-	listed  time.Time                 // zero: objects does not count
-	changed map[string]*remote.Object // during a listing, which may or may not show them; nil = deleted
+	listed  time.Time                 // zero if the cached listing in objects is invalid
+	changed map[string]*remote.Object // changes made during a listing, which may or may not show them; nil means deleted
 	read    map[string][]byte
 }
 
-type recallKey struct{}
+type cachingContextKey struct{}
 
-func recalling(ctx context.Context) context.Context { return context.WithValue(ctx, recallKey{}, true) }
-
-// knows reports whether a call may be answered from memory. s.mu is held.
-func (s *recallingStore) knows(ctx context.Context) bool {
-	life := min(max(time.Duration(len(s.objects))*listingPerObject, leastListingLife), plan.BackupEvery)
-	return ctx.Value(recallKey{}) != nil && time.Since(s.listed).Abs() < life
+func withCaching(ctx context.Context) context.Context {
+	return context.WithValue(ctx, cachingContextKey{}, true)
 }
 
-func (s *recallingStore) hasListing(ctx context.Context) bool {
+// canUseCache reports whether a call may be answered from the cache. The caller holds s.mu.
+func (s *cachingStore) canUseCache(ctx context.Context) bool {
+	life := min(max(time.Duration(len(s.objects))*listingCacheTimePerObject, minListingCacheTime), plan.BackupEvery)
+	return ctx.Value(cachingContextKey{}) != nil && time.Since(s.listed).Abs() < life
+}
+
+func (s *cachingStore) hasListing(ctx context.Context) bool {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	return s.knows(ctx)
+	return s.canUseCache(ctx)
 }
 
-func (s *recallingStore) List(ctx context.Context, prefix string) ([]remote.Object, error) {
+func (s *cachingStore) List(ctx context.Context, prefix string) ([]remote.Object, error) {
 	s.mu.Lock()
-	if s.knows(ctx) {
+	if s.canUseCache(ctx) {
 		defer s.mu.Unlock()
 		var all []remote.Object
 		for name, o := range s.objects {
@@ -73,7 +75,7 @@ func (s *recallingStore) List(ctx context.Context, prefix string) ([]remote.Obje
 	return s.listAll(ctx)
 }
 
-func (s *recallingStore) listAll(ctx context.Context) ([]remote.Object, error) {
+func (s *cachingStore) listAll(ctx context.Context) ([]remote.Object, error) {
 	s.listing.Lock()
 	defer s.listing.Unlock()
 	s.mu.Lock()
@@ -86,35 +88,35 @@ func (s *recallingStore) listAll(ctx context.Context) ([]remote.Object, error) {
 	if s.listed, s.changed = (time.Time{}), nil; err != nil || changed == nil {
 		return all, err
 	}
-	// The wall clock, because the monotonic one misses a pause of the machine.
+	// Use the wall clock, because the monotonic clock misses a pause of the machine.
 	s.objects, s.read, s.listed = make(map[string]remote.Object, len(all)), map[string][]byte{}, time.Now().Round(0)
 	for _, o := range all {
 		s.objects[o.Name] = o
 	}
 	for name, o := range changed {
-		s.apply(name, o)
+		s.updateCachedObject(name, o)
 	}
 	return all, nil
 }
 
-func (s *recallingStore) Get(ctx context.Context, name string, offset, length int64) ([]byte, error) {
-	whole := offset == 0 && length > maxRecalledBytes
+func (s *cachingStore) Get(ctx context.Context, name string, offset, length int64) ([]byte, error) {
+	whole := offset == 0 && length > maxCachedObjectBytes
 	s.mu.Lock()
 	data, known := s.read[name]
-	known = known && whole && s.knows(ctx)
+	known = known && whole && s.canUseCache(ctx)
 	s.mu.Unlock()
 	if known {
 		return bytes.Clone(data), nil
 	}
 	data, err := s.Store.Get(ctx, name, offset, length)
 	if err != nil {
-		s.forget()
+		s.invalidate()
 		return nil, err
 	}
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	if whole && len(data) <= maxRecalledBytes && s.knows(ctx) && repository.Matches(name, data) {
-		if len(s.read) == maxRecalled {
+	if whole && len(data) <= maxCachedObjectBytes && s.canUseCache(ctx) && repository.Matches(name, data) {
+		if len(s.read) == maxCachedObjects {
 			clear(s.read)
 		}
 		s.read[name] = bytes.Clone(data)
@@ -122,26 +124,26 @@ func (s *recallingStore) Get(ctx context.Context, name string, offset, length in
 	return data, nil
 }
 
-func (s *recallingStore) Put(ctx context.Context, name string, data []byte) error {
-	return s.note(name, &remote.Object{Name: name, Size: int64(len(data)), Modified: time.Now()}, s.Store.Put(ctx, name, data))
+func (s *cachingStore) Put(ctx context.Context, name string, data []byte) error {
+	return s.recordChange(name, &remote.Object{Name: name, Size: int64(len(data)), Modified: time.Now()}, s.Store.Put(ctx, name, data))
 }
 
-func (s *recallingStore) Delete(ctx context.Context, name string) error {
-	return s.note(name, nil, s.Store.Delete(ctx, name))
+func (s *cachingStore) Delete(ctx context.Context, name string) error {
+	return s.recordChange(name, nil, s.Store.Delete(ctx, name))
 }
 
-func (s *recallingStore) DeleteBulk(ctx context.Context, names []string) map[string]bool {
+func (s *cachingStore) DeleteBulk(ctx context.Context, names []string) map[string]bool {
 	gone := remote.DeleteBulk(ctx, s.Store, names)
 	for name := range gone {
-		_ = s.note(name, nil, nil)
+		_ = s.recordChange(name, nil, nil)
 	}
 	return gone
 }
 
-// note records a change, and passes its error on.
-func (s *recallingStore) note(name string, now *remote.Object, err error) error {
-	if err != nil { // it may have happened all the same
-		s.forget()
+// recordChange updates the cache after a put or a deletion, and returns that operation's error.
+func (s *cachingStore) recordChange(name string, now *remote.Object, err error) error {
+	if err != nil { // the change may have taken effect despite the error
+		s.invalidate()
 		return err
 	}
 	s.mu.Lock()
@@ -150,20 +152,20 @@ func (s *recallingStore) note(name string, now *remote.Object, err error) error 
 		s.changed[name] = now
 	}
 	if s.objects != nil {
-		s.apply(name, now)
+		s.updateCachedObject(name, now)
 	}
 	return nil
 }
 
-func (s *recallingStore) apply(name string, now *remote.Object) {
+func (s *cachingStore) updateCachedObject(name string, now *remote.Object) {
 	delete(s.read, name)
 	if delete(s.objects, name); now != nil {
 		s.objects[name] = *now
 	}
 }
 
-// forget also voids a listing that is under way.
-func (s *recallingStore) forget() {
+// invalidate discards the cached listing, and the result of any listing in progress.
+func (s *cachingStore) invalidate() {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	s.listed, s.changed = time.Time{}, nil

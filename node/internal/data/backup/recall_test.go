@@ -70,8 +70,8 @@ func (o overtaken) List(ctx context.Context, prefix string) ([]remote.Object, er
 
 func TestRecalledListingHasWhatOvertookIt(t *testing.T) {
 	t.Parallel()
-	var s recallingStore
-	ctx, listings := recalling(t.Context()), 0
+	var s cachingStore
+	ctx, listings := withCaching(t.Context()), 0
 	s.Store = overtaken{remotetest.Directory(t).Open(t, remote.Options{}), func() {
 		listings++
 		must(t, s.Put(ctx, "marks/new", []byte("x")))

@@ -12,29 +12,29 @@ import (
 	"github.com/isonomia-mesh/isonomia/snapshotstore"
 )
 
-// The scopes of a backup's items. They are part of the format on a remote.
+// A scope is a namespace for the objects of a backup. These names are part of the stored format.
 const (
 	StateScope      repository.Scope = "state"
 	PackagesScope   repository.Scope = "packages"
 	componentPrefix                  = "data/"
 )
 
-// ScopeOf returns the scope of a component's snapshots.
+// ScopeOf returns the scope that holds the snapshots of a service's data.
 func ScopeOf(component string) repository.Scope { return repository.Scope(componentPrefix + component) }
 
-// Backup is the table of contents of one backup. Its State may list snapshots and packages that are not in it, and
-// may lack its snapshots of chains.
+// Backup is the table of contents of one backup. The backup's State may list snapshots and packages that the backup lacks, and may lack WAL snapshots
+// that the backup has.
 type Backup struct {
 	repository.BackupRef
-	Cluster   string           // id
-	Snapshots []state.Snapshot // by component, the newest first
+	Cluster   string           // id of the cluster that wrote the backup
+	Snapshots []state.Snapshot // grouped by service, newest first
 	Packages  []string
 
 	checkpoint snapshotstore.ID
-	setup      string // plan.SetupDigest; "" in backups of earlier releases
+	setup      string // result of plan.SetupDigest; empty in backups of earlier releases
 }
 
-// SnapshotsOf returns a component's snapshots, the newest first. That one may be bad; an older one is then the best.
+// SnapshotsOf returns a service's snapshots in the backup, newest first. If the newest is marked bad, an older one is the best to restore.
 func (b Backup) SnapshotsOf(component string) []state.Snapshot {
 	return slices.DeleteFunc(slices.Clone(b.Snapshots), func(snap state.Snapshot) bool { return snap.CustodyKey() != component })
 }
@@ -53,7 +53,7 @@ func parseRoots(trees ...string) (roots []snapshotstore.ID, err error) {
 	return roots, nil
 }
 
-func (b Backup) items() ([]repository.Item, error) {
+func (b Backup) repositoryItems() ([]repository.Item, error) {
 	packages, err := parseRoots(b.Packages...)
 	if err != nil {
 		return nil, err
@@ -87,7 +87,7 @@ func parseBackup(record repository.Backup) (Backup, error) {
 			if err := json.Unmarshal(item.Meta, &snap); err != nil {
 				return b, fmt.Errorf("backup %s, %s: %w", b.ID, item.Scope, err)
 			}
-			snap.Remote = "" // that name may mean nothing to the reader
+			snap.Remote = "" // the cluster that reads the backup may not know this remote's name
 			b.Snapshots = append(b.Snapshots, snap)
 		}
 	}

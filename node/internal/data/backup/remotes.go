@@ -20,13 +20,13 @@ import (
 )
 
 const (
-	longestLock = 366 * 24 * time.Hour // nobody can shorten a lock
-	lowestRate  = 1000
-	maxLogin    = 256 << 10
+	maxObjectLockDuration   = 366 * 24 * time.Hour // limited because an object lock can never be shortened
+	minUploadBytesPerSecond = 1000
+	maxLoginBytes           = 256 << 10
 )
 
-// change is a remote on its way into State.
-type change struct {
+// remoteChange is a new or changed backup remote that is being validated before it is stored in State.
+type remoteChange struct {
 	state.Remote
 	s        *state.State
 	req      api.RemoteRequest
@@ -35,7 +35,7 @@ type change struct {
 	warnings []string
 }
 
-// Named returns a remote, or an error for the person who named it.
+// Named returns the remote with the given name, or an API error if there is none.
 func Named(s *state.State, name string) (state.Remote, error) {
 	r, ok := s.Remotes.Get(name)
 	if !ok {
@@ -44,7 +44,7 @@ func Named(s *state.State, name string) (state.Remote, error) {
 	return r, nil
 }
 
-// Add probes a remote and adds it.
+// Add tests access to a new backup remote, and adds it to the cluster.
 func (m *Manager) Add(ctx context.Context, req api.RemoteRequest) (out api.RemoteChanged, err error) {
 	s := m.cfg.Replica.State()
 	req.ReadOnly = cmp.Or(req.ReadOnly, new(bool))
@@ -58,29 +58,29 @@ func (m *Manager) Add(ctx context.Context, req api.RemoteRequest) (out api.Remot
 	case s.Remotes.Len() >= state.MaxRemotes:
 		return out, &api.Error{Code: api.CodeConflict, Message: fmt.Sprintf("the cluster already has %d backup remotes, which is the maximum", state.MaxRemotes)}
 	case *req.ReadOnly != (req.RecoveryKey != ""):
-		return out, &api.Error{Code: api.CodeUsage, Message: "--read-only and --recovery-key-file must be used together: existing backups can be decrypted only with the key of the cluster that wrote them", Hint: adoptHint(req.Name)}
+		return out, &api.Error{Code: api.CodeUsage, Message: "--read-only and --recovery-key-file must be used together: existing backups can be decrypted only with the key of the cluster that wrote them", Hint: existingBackupsHint(req.Name)}
 	}
-	c := &change{s: s, req: req, creds: credentials{Ring: repository.NewKeyRing()}}
+	c := &remoteChange{s: s, req: req, creds: credentials{Ring: repository.NewKeyRing()}}
 	c.RemoteConfig = state.RemoteConfig{Name: req.Name, Keep: plan.DefaultBackupKeep, Since: time.Now().UTC(), KeyHolders: plan.KeyHolders(s.Cluster)}
-	return m.store(ctx, c)
+	return m.applyRemoteChange(ctx, c)
 }
 
-func adoptHint(name string) string {
+func existingBackupsHint(name string) string {
 	return fmt.Sprintf("To read a remote that has backups: isonomia backup remote add %[1]s URL --read-only --recovery-key-file FILE. "+
 		"To write to it afterwards: isonomia backup remote set %[1]s --writable", name)
 }
 
-// Set changes a remote. It contacts the remote only for what could fail there.
+// Set changes a remote's settings. It contacts the remote only if a changed setting could fail there.
 func (m *Manager) Set(ctx context.Context, req api.RemoteRequest) (out api.RemoteChanged, err error) {
-	c, err := m.changeOf(req)
+	c, err := m.newRemoteChange(req)
 	if err != nil {
 		return out, err
 	}
-	return m.store(ctx, c)
+	return m.applyRemoteChange(ctx, c)
 }
 
-func (m *Manager) changeOf(req api.RemoteRequest) (c *change, err error) {
-	c = &change{s: m.cfg.Replica.State(), req: req}
+func (m *Manager) newRemoteChange(req api.RemoteRequest) (c *remoteChange, err error) {
+	c = &remoteChange{s: m.cfg.Replica.State(), req: req}
 	if c.Remote, err = Named(c.s, req.Name); err != nil {
 		return nil, err
 	}
@@ -95,53 +95,53 @@ func (m *Manager) changeOf(req api.RemoteRequest) (c *change, err error) {
 	return c, nil
 }
 
-func (m *Manager) store(ctx context.Context, c *change) (out api.RemoteChanged, err error) {
-	if err := c.read(); err != nil {
+func (m *Manager) applyRemoteChange(ctx context.Context, c *remoteChange) (out api.RemoteChanged, err error) {
+	if err := c.parseRequest(); err != nil {
 		return out, err
 	}
-	_, err = m.keyring().Ready() // before anything is written to the remote
-	if err == nil && c.takesOver() {
+	_, err = m.keyring().Ready() // check this before anything is written to the remote
+	if err == nil && c.requestsWriteAccess() {
 		_, err = m.cfg.Keys.RecoveryRecipients(c.s.Cluster)
 	}
 	if err != nil {
 		return out, err
 	}
-	found, err := m.try(ctx, c)
+	found, err := m.tryNewSettings(ctx, c)
 	if err != nil {
 		return out, err
 	}
-	if c.Secret, err = c.creds.seal(c.Name, m.keyring()); err != nil {
+	if c.Secret, err = c.creds.encrypt(c.Name, m.keyring()); err != nil {
 		return out, err
 	}
-	if out.Index, err = m.commit(ctx, c, found); err != nil {
+	if out.Index, err = m.commitRemoteChange(ctx, c, found); err != nil {
 		return out, err
 	}
-	if c.Writable() && c.url.Scheme == remote.Directory && (c.takesOver() || c.req.URL != "") {
+	if c.Writable() && c.url.Scheme == remote.Directory && (c.requestsWriteAccess() || c.req.URL != "") {
 		if others := m.cfg.NotSharing(ctx, c.Name); len(others) > 0 {
 			c.warnings = append(c.warnings, fmt.Sprintf("the managers do not share the directory %s: what the leader writes there is not visible on %s. "+
-				"Backups fail while one of those nodes is the leader. Mount the same directory on all managers, or use sftp:// or s3://", c.url.Path, some(others, shownNames, ", ")))
+				"Backups fail while one of those nodes is the leader. Mount the same directory on all managers, or use sftp:// or s3://", c.url.Path, joinTruncated(others, maxNamesShown, ", ")))
 		}
 	}
 	if len(found.LeftBehind) > 0 {
-		c.warnings = append(c.warnings, fmt.Sprintf("%s does not contain the backups of %s", c.URL, withAges(found.LeftBehind)))
+		c.warnings = append(c.warnings, fmt.Sprintf("%s does not contain the backups of %s", c.URL, formatSnapshotsWithAge(found.LeftBehind)))
 	}
-	if c.takesOver() {
-		c.warnings = append(c.warnings, consequences(c.s)...)
+	if c.requestsWriteAccess() {
+		c.warnings = append(c.warnings, backupCoverageWarnings(c.s)...)
 	}
 	out.Remote, out.Warnings = Describe(c.Remote), append([]string{}, c.warnings...)
 	return out, nil
 }
 
-func (c *change) takesOver() bool { return c.req.ReadOnly != nil && !*c.req.ReadOnly }
+func (c *remoteChange) requestsWriteAccess() bool { return c.req.ReadOnly != nil && !*c.req.ReadOnly }
 
-func (c *change) read() error {
-	if err := cmp.Or(c.readPlace(), c.readLogin(), c.readSettings()); err != nil {
+func (c *remoteChange) parseRequest() error {
+	if err := cmp.Or(c.parseURL(), c.parseLogin(), c.parseSettings()); err != nil {
 		return &api.Error{Code: api.CodeUsage, Message: err.Error()}
 	}
 	return nil
 }
 
-func (c *change) readPlace() (err error) {
+func (c *remoteChange) parseURL() (err error) {
 	if c.url, err = remote.ParseURL(cmp.Or(c.req.URL, c.URL)); err != nil {
 		return err
 	}
@@ -154,13 +154,13 @@ func (c *change) readPlace() (err error) {
 	return nil
 }
 
-func (c *change) readLogin() error {
+func (c *remoteChange) parseLogin() error {
 	if c.req.Login == nil {
 		return nil
 	}
 	var login remote.Login
-	if len(c.req.Login) > maxLogin || json.Unmarshal(c.req.Login, &login) != nil {
-		return fmt.Errorf("the login must be a JSON object of at most %d KiB", maxLogin>>10)
+	if len(c.req.Login) > maxLoginBytes || json.Unmarshal(c.req.Login, &login) != nil {
+		return fmt.Errorf("the login must be a JSON object of at most %d KiB", maxLoginBytes>>10)
 	}
 	if before, err := remote.ParseURL(c.s.Remotes.At(c.Name).URL); err == nil && before.Host == c.url.Host && before.Endpoint == c.url.Endpoint {
 		login = login.Replacing(c.creds.Login)
@@ -175,7 +175,7 @@ func (c *change) readLogin() error {
 	return nil
 }
 
-func (c *change) readSettings() error {
+func (c *remoteChange) parseSettings() error {
 	c.Keep, c.Lock, c.Rate = *cmp.Or(c.req.Keep, &c.Keep), *cmp.Or(c.req.Lock, &c.Lock), *cmp.Or(c.req.LimitRate, &c.Rate)
 	if readOnly := c.req.ReadOnly; readOnly != nil {
 		if *readOnly == c.Writable() {
@@ -188,9 +188,9 @@ func (c *change) readSettings() error {
 	switch {
 	case c.Keep <= 0:
 		return errors.New("--keep must be more than 0")
-	case c.Lock < 0 || c.Lock > longestLock:
+	case c.Lock < 0 || c.Lock > maxObjectLockDuration:
 		return errors.New("--lock must be between 0 and 366d: nobody can delete a locked object, or shorten its lock")
-	case c.Rate != 0 && c.Rate < lowestRate:
+	case c.Rate != 0 && c.Rate < minUploadBytesPerSecond:
 		return errors.New("--limit-rate must be at least 1kB, or 0 for no limit")
 	case c.req.Lock != nil && c.Lock > 0 && c.Lock < 2*plan.BackupEvery:
 		c.warnings = append(c.warnings, "object locks are extended with each backup, and backups may be a day apart, so a lock this short can expire between two backups")
@@ -198,32 +198,32 @@ func (c *change) readSettings() error {
 	return nil
 }
 
-// try tests the new settings on the remote. Only a change that is permitted leaves a marker there.
-func (m *Manager) try(ctx context.Context, c *change) (found survey, err error) {
-	if err := c.unlock(ctx); err != nil {
-		return found, c.explain(err)
+// tryNewSettings tests changed settings against the remote. It leaves a writer marker there only if the change is permitted.
+func (m *Manager) tryNewSettings(ctx context.Context, c *remoteChange) (found changeImpact, err error) {
+	if err := c.unlockWithRecoveryKey(ctx); err != nil {
+		return found, c.toAPIError(err)
 	}
 	if err := c.probe(ctx); err != nil {
-		return found, c.explain(err)
+		return found, c.toAPIError(err)
 	}
-	if found, err = c.survey(ctx, m.cfg.Replica.State()); err != nil {
-		return found, c.explain(err)
+	if found, err = c.assessImpact(ctx, m.cfg.Replica.State()); err != nil {
+		return found, c.toAPIError(err)
 	}
-	if err := c.permit(ctx, found); err != nil {
+	if err := c.checkLossesAccepted(ctx, found); err != nil {
 		return found, err
 	}
-	if err := c.settleOwner(ctx); err != nil {
-		return found, c.explain(err)
+	if err := c.claimLocation(ctx); err != nil {
+		return found, c.toAPIError(err)
 	}
 	return found, nil
 }
 
-func (c *change) needsContact() bool {
-	return c.req.URL != "" || c.req.Login != nil || c.req.Lock != nil || c.req.RecoveryKey != "" || c.takesOver()
+func (c *remoteChange) needsRemoteAccess() bool {
+	return c.req.URL != "" || c.req.Login != nil || c.req.Lock != nil || c.req.RecoveryKey != "" || c.requestsWriteAccess()
 }
 
-func (c *change) probe(ctx context.Context) error {
-	if !c.needsContact() || !c.Writable() {
+func (c *remoteChange) probe(ctx context.Context) error {
+	if !c.needsRemoteAccess() || !c.Writable() {
 		return nil
 	}
 	report, err := remote.Probe(ctx, c.url, c.creds.Login, remote.Options{Lock: c.Lock})
@@ -231,12 +231,12 @@ func (c *change) probe(ctx context.Context) error {
 	return err
 }
 
-// settleOwner makes sure that the place is this remote's, and chooses the name under which the cluster writes there.
-func (c *change) settleOwner(ctx context.Context) error {
-	if !c.needsContact() {
+// claimLocation checks that the location holds this remote's repository, and chooses the writer name under which the cluster writes there.
+func (c *remoteChange) claimLocation(ctx context.Context) error {
+	if !c.needsRemoteAccess() {
 		return nil
 	}
-	store, err := remote.Open(ctx, c.url, c.creds.Login, remote.Options{ReadOnly: !c.Writable(), RetryFor: retryFor})
+	store, err := remote.Open(ctx, c.url, c.creds.Login, remote.Options{ReadOnly: !c.Writable(), RetryFor: remoteRetryDuration})
 	if err != nil {
 		return err
 	}
@@ -246,17 +246,17 @@ func (c *change) settleOwner(ctx context.Context) error {
 		return err
 	}
 	last, err := lastMarker(ctx, store)
-	switch owned := last == marker(c.Owner, c.s.Cluster.Epoch); {
+	switch owned := last == writerMarkerName(c.Owner, c.s.Cluster.Epoch); {
 	case err != nil:
 	case owned && c.req.Login != nil && c.url.Scheme == remote.S3:
-		c.Owner = nextOwner(last, c.s.Cluster) // see tampering; the worker puts the marker
-	case !owned && c.takesOver():
+		c.Owner = nextOwner(last, c.s.Cluster) // a new login gets a new marker (see checkTampering); the worker uploads it
+	case !owned && c.requestsWriteAccess():
 		err = c.takeOver(ctx, store, repo, last)
 	}
 	return err
 }
 
-func (c *change) unlock(ctx context.Context) error {
+func (c *remoteChange) unlockWithRecoveryKey(ctx context.Context) error {
 	if c.req.RecoveryKey == "" {
 		return nil
 	}
@@ -268,37 +268,37 @@ func (c *change) unlock(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	if c.creds.Ring.Repository == r.creds.Ring.Repository { // the key may be an older one
+	if c.creds.Ring.Repository == r.creds.Ring.Repository { // keep the known keys too, because the recovery key may unlock only older ones
 		r.creds.Ring.Keys = joinKeys(c.creds.Ring.Keys, r.creds.Ring.Keys)
 	}
 	c.creds.Ring, c.creds.Inherited, c.KeyHolders = r.creds.Ring, joinKeys(c.creds.Inherited, r.ManagersKeys), ""
 	return r.Close()
 }
 
-// takeOver makes this cluster the writer, after the one with the marker last.
-func (c *change) takeOver(ctx context.Context, store remote.Store, repo *repository.Repository, last string) error {
+// takeOver makes this cluster the remote's writer, replacing the writer whose marker is last.
+func (c *remoteChange) takeOver(ctx context.Context, store remote.Store, repo *repository.Repository, last string) error {
 	switch {
 	case c.Revision == 0 && last != "" && !strings.Contains(last, clusterTag(c.s.Cluster)):
-		return repository.ErrForeign // whose first backup is under way
+		return repository.ErrForeign // another cluster is still making its first backup there
 	case c.Revision > 0:
 		_, skipped, err := repo.Newest(ctx)
 		if slices.ContainsFunc(append(skipped, err), func(err error) bool { return errors.Is(err, repository.ErrUnknownKey) }) && c.req.RecoveryKey == "" {
 			return repository.ErrUnknownKey
 		}
-		c.KeyHolders = "" // the former writer knows the key
+		c.KeyHolders = "" // forces a new key, because the former writer knows the current one
 	}
 	if c.url.Scheme != remote.Directory {
 		c.LoginCA = cmp.Or(c.LoginCA, plan.Managers(c.s.Cluster))
 	}
 	c.Owner = nextOwner(last, c.s.Cluster)
-	return putMarker(ctx, store, marker(c.Owner, c.s.Cluster.Epoch))
+	return putMarker(ctx, store, writerMarkerName(c.Owner, c.s.Cluster.Epoch))
 }
 
-func (c *change) explain(err error) error {
+func (c *remoteChange) toAPIError(err error) error {
 	e := &api.Error{Code: api.CodeFailed, Message: fmt.Sprintf("remote %s: %v", c.Name, err)}
 	switch {
 	case errors.Is(err, repository.ErrForeign):
-		e.Code, e.Hint = api.CodeConflict, "Choose an empty directory or prefix. "+adoptHint(c.Name)
+		e.Code, e.Hint = api.CodeConflict, "Choose an empty directory or prefix. "+existingBackupsHint(c.Name)
 		e.Message = c.URL + " contains the backups of another cluster, or of a remote that was removed"
 	case errors.Is(err, repository.ErrUnknownKey):
 		e.Message, e.Hint = "remote "+c.Name+" has backups that are encrypted with a key that this cluster does not have", "Add --recovery-key-file FILE, with the key of the cluster that wrote last."

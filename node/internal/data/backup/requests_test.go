@@ -78,7 +78,7 @@ func (s *site) stream(root snapshotstore.ID) (node string, snap state.Snapshot) 
 		c.S.Nodes = c.S.Nodes.Set(r.Node, n)
 	})
 	snap = state.Snapshot{System: r.System, Service: r.Service, Container: r.Container, ID: root.String(), Remote: "far"}
-	for _, purpose := range []purpose{forWarmCopy, forSnapshot} {
+	for _, purpose := range []depositPurpose{depositForWarmCopy, depositForSnapshot} {
 		_, err := s.Deposit(s.t.Context(), r.Node, DepositRequest{snap, purpose})
 		must(s.t, err)
 	}
@@ -138,7 +138,7 @@ func TestLending(t *testing.T) {
 		t.Errorf("for a node without the key: %v", err)
 	}
 	bucket.Set(remotetest.WrongLogin())
-	if _, err := lend(node); causeOf(err) != state.CauseLogin {
+	if _, err := lend(node); failureCauseOf(err) != state.CauseLogin {
 		t.Errorf("in an outage: %v", err)
 	}
 	bucket.Set(remotetest.FlipBit())
@@ -214,7 +214,7 @@ func TestBackupOfWALIsFenced(t *testing.T) {
 	t.Parallel()
 	for failure, meanwhile := range map[string]func(*testing.T, remote.Store){
 		"taken it over": func(t *testing.T, store remote.Store) {
-			must(t, putMarker(t.Context(), store, marker("00000009-other.x", 1)))
+			must(t, putMarker(t.Context(), store, writerMarkerName("00000009-other.x", 1)))
 		},
 		"no longer contains any data": func(t *testing.T, store remote.Store) {
 			all, err := store.List(t.Context(), "")

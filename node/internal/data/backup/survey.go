@@ -14,39 +14,39 @@ import (
 	"github.com/isonomia-mesh/isonomia/node/api"
 )
 
-// survey is what a change of a remote's place, writer or retention comes to.
-type survey struct {
+// changeImpact describes which backups and snapshots are lost by changing a remote's URL, writer or retention.
+type changeImpact struct {
 	api.RemotePlan
-	released []state.Snapshot             // the remote ceases to be their holder
-	copies   map[string]state.OffsiteCopy // the changes of State.Offsite
+	released []state.Snapshot             // snapshots that the remote will no longer hold
+	copies   map[string]state.OffsiteCopy // the entries of State.Offsite that change
 }
 
 func (m *Manager) planSet(ctx context.Context, req api.RemoteRequest) (api.RemotePlan, error) {
-	c, err := m.changeOf(req)
+	c, err := m.newRemoteChange(req)
 	if err != nil {
 		return api.RemotePlan{}, err
 	}
-	if err := c.read(); err != nil {
+	if err := c.parseRequest(); err != nil {
 		return api.RemotePlan{}, err
 	}
-	if err := c.unlock(ctx); err != nil {
-		return api.RemotePlan{}, c.explain(err)
+	if err := c.unlockWithRecoveryKey(ctx); err != nil {
+		return api.RemotePlan{}, c.toAPIError(err)
 	}
-	found, err := c.survey(ctx, c.s)
+	found, err := c.assessImpact(ctx, c.s)
 	if err != nil {
-		return api.RemotePlan{}, c.explain(err)
+		return api.RemotePlan{}, c.toAPIError(err)
 	}
 	c.findExpiring(ctx, &found.RemotePlan)
 	return found.RemotePlan, nil
 }
 
-func (c *change) before() state.Remote { return c.s.Remotes.At(c.Name) }
-func (c *change) moves() bool          { return c.URL != c.before().URL }
+func (c *remoteChange) currentRemote() state.Remote { return c.s.Remotes.At(c.Name) }
+func (c *remoteChange) changesURL() bool            { return c.URL != c.currentRemote().URL }
 
-// look opens the place of the new settings for reading.
-func (c *change) look(ctx context.Context) (r *Reader, err error) {
+// openNewLocation opens the remote read-only, with the changed URL and login.
+func (c *remoteChange) openNewLocation(ctx context.Context) (r *Reader, err error) {
 	r = &Reader{url: c.url, creds: c.creds}
-	if r.store, err = remote.Open(ctx, c.url, c.creds.Login, remote.Options{ReadOnly: true, RetryFor: retryFor}); err != nil {
+	if r.store, err = remote.Open(ctx, c.url, c.creds.Login, remote.Options{ReadOnly: true, RetryFor: remoteRetryDuration}); err != nil {
 		return nil, err
 	}
 	if r.repo, err = repository.Open(ctx, r.store, c.creds.Ring, repository.Options{ReadOnly: true}); err != nil {
@@ -55,15 +55,15 @@ func (c *change) look(ctx context.Context) (r *Reader, err error) {
 	return r, nil
 }
 
-// survey compares the place with what s says that the remote has.
-func (c *change) survey(ctx context.Context, s *state.State) (survey, error) {
-	found := survey{RemotePlan: api.RemotePlan{Remote: c.Name}}
-	if isNew := c.Revision == 0; isNew || !c.moves() && !c.takesOver() {
+// assessImpact compares what the remote's new location contains with what s says the remote has.
+func (c *remoteChange) assessImpact(ctx context.Context, s *state.State) (changeImpact, error) {
+	found := changeImpact{RemotePlan: api.RemotePlan{Remote: c.Name}}
+	if isNew := c.Revision == 0; isNew || !c.changesURL() && !c.requestsWriteAccess() {
 		return found, nil
 	}
-	r, err := c.look(ctx)
-	if errors.Is(err, remote.ErrMissing) && c.Writable() { // the probe will make it
-		return lacking(s, c.Name, nil), nil
+	r, err := c.openNewLocation(ctx)
+	if errors.Is(err, remote.ErrMissing) && c.Writable() { // the location does not exist yet; the probe will create it
+		return impactOfMissingSnapshots(s, c.Name, nil), nil
 	} else if err != nil {
 		return found, err
 	}
@@ -72,39 +72,39 @@ func (c *change) survey(ctx context.Context, s *state.State) (survey, error) {
 	if err != nil {
 		return found, err
 	}
-	if wasEmptied := len(refs) == 0; wasEmptied || c.moves() {
-		present, err := r.repo.Find(ctx, depositsOf(slices.Concat(s.OnRemote(c.Name), s.OnlyOnRemote(c.Name), backedUp(s, c.Name))))
+	if wasEmptied := len(refs) == 0; wasEmptied || c.changesURL() {
+		present, err := r.repo.Find(ctx, depositsOf(slices.Concat(s.OnRemote(c.Name), s.OnlyOnRemote(c.Name), newestBackedUpSnapshots(s, c.Name))))
 		if err != nil {
 			return found, err
 		}
-		found = lacking(s, c.Name, present)
+		found = impactOfMissingSnapshots(s, c.Name, present)
 	}
 	last, err := lastMarker(ctx, r.store)
-	found.Writer = c.displaced(last, refs)
+	found.Writer = c.displacedWriter(last, refs)
 	return found, err
 }
 
-// lacking returns what follows from a place that has only the snapshots in present, by their keys.
-func lacking(s *state.State, name string, present map[string]repository.Presence) survey {
+// impactOfMissingSnapshots returns what is lost if a remote has only the snapshots in present, a map by snapshot key.
+func impactOfMissingSnapshots(s *state.State, name string, present map[string]repository.Presence) changeImpact {
 	isWhole := func(snap state.Snapshot) bool { return present[snap.Key()] == repository.Whole }
-	last := showSnapshots(slices.DeleteFunc(s.OnlyOnRemote(name), isWhole))
-	found := survey{RemotePlan: api.RemotePlan{Remote: name, Snapshots: last}, copies: map[string]state.OffsiteCopy{}}
+	last := toAPISnapshots(slices.DeleteFunc(s.OnlyOnRemote(name), isWhole))
+	found := changeImpact{RemotePlan: api.RemotePlan{Remote: name, Snapshots: last}, copies: map[string]state.OffsiteCopy{}}
 	found.released = slices.DeleteFunc(s.OnRemote(name), func(snap state.Snapshot) bool {
-		hasLastFiles := present[snap.Key()] == repository.Partial && namesAll(last, showSnapshot(snap))
+		hasLastFiles := present[snap.Key()] == repository.Partial && containsAllSnapshots(last, toAPISnapshot(snap))
 		return isWhole(snap) || hasLastFiles
 	})
-	for _, snap := range slices.DeleteFunc(backedUp(s, name), isWhole) {
-		found.LeftBehind = append(found.LeftBehind, showSnapshot(snap))
+	for _, snap := range slices.DeleteFunc(newestBackedUpSnapshots(s, name), isWhole) {
+		found.LeftBehind = append(found.LeftBehind, toAPISnapshot(snap))
 		found.copies[snap.CustodyKey()] = plan.NoCopy(s, snap.CustodyKey())
 	}
 	return found
 }
 
-// displaced returns the other cluster that the change stops, if any. last is the place's marker, and refs are its backups.
-func (c *change) displaced(last string, refs []repository.BackupRef) *api.DisplacedWriter {
-	before := c.before()
+// displacedWriter returns the other cluster whose backups the change would stop, if any. last and refs are the remote's marker and backups.
+func (c *remoteChange) displacedWriter(last string, refs []repository.BackupRef) *api.DisplacedWriter {
+	before := c.currentRemote()
 	isForeign := last != "" && (!strings.Contains(last, clusterTag(c.s.Cluster)) || before.ReadOnly == state.ReadOnlyTakenOver)
-	outranks := c.takesOver() || c.Writable() && last < marker(c.Owner, c.s.Cluster.Epoch)
+	outranks := c.requestsWriteAccess() || c.Writable() && last < writerMarkerName(c.Owner, c.s.Cluster.Epoch)
 	if !isForeign || !outranks {
 		return nil
 	}
@@ -113,29 +113,29 @@ func (c *change) displaced(last string, refs []repository.BackupRef) *api.Displa
 	}
 	newest := refs[0]
 	isNewer := newest.Sequence > c.creds.Seen
-	if c.creds.Seen == 0 { // the recovery has not read this remote, so the clocks must do
+	if c.creds.Seen == 0 { // the recovery did not read this remote, so compare times instead of sequence numbers
 		isNewer = newest.Time.After(before.Since)
 	}
 	recovered := c.creds.Recovered || before.ReadOnly == state.ReadOnlyRecovered
 	return &api.DisplacedWriter{LastBackup: &newest.Time, SinceRecovery: recovered && isNewer}
 }
 
-// findExpiring adds the backups that expire. It cannot fail, because --keep can be set while a remote is away.
-func (c *change) findExpiring(ctx context.Context, p *api.RemotePlan) {
-	before := c.before()
+// findExpiring adds to the plan the backups that the new settings would expire. It never fails, so --keep can be set while a remote is unreachable.
+func (c *remoteChange) findExpiring(ctx context.Context, p *api.RemotePlan) {
+	before := c.currentRemote()
 	if prunesMore := c.Writable() && (c.Keep < before.Keep || !before.Writable()); !prunesMore {
 		return
 	}
 	all, err := c.storedBackups(ctx)
 	if err != nil {
-		p.Unread = brief(err.Error())
+		p.Unread = sanitizeMessage(err.Error())
 		return
 	}
-	p.Backups, p.History = showBackups(all, plan.ExpiringBackups(c.s, before, c.Remote, all))
+	p.Backups, p.History = describeDroppedBackups(all, plan.ExpiringBackups(c.s, before, c.Remote, all))
 }
 
-func (c *change) storedBackups(ctx context.Context) ([]plan.StoredBackup, error) {
-	r, err := c.look(ctx)
+func (c *remoteChange) storedBackups(ctx context.Context) ([]plan.StoredBackup, error) {
+	r, err := c.openNewLocation(ctx)
 	if err != nil {
 		return nil, err
 	}
@@ -145,13 +145,13 @@ func (c *change) storedBackups(ctx context.Context) ([]plan.StoredBackup, error)
 		return nil, err
 	}
 	all := make([]plan.StoredBackup, len(refs))
-	return all, r.eachBackup(ctx, refs, func(i int, b Backup, damage error) { all[i] = stored(b, damage) })
+	return all, r.eachBackup(ctx, refs, func(i int, b Backup, damage error) { all[i] = summarizeForRetention(b, damage) })
 }
 
-// permit returns nil if the request has asked for all that the change gives up.
-func (c *change) permit(ctx context.Context, found survey) error {
+// checkLossesAccepted returns an error unless the request has accepted everything that the change would discard.
+func (c *remoteChange) checkLossesAccepted(ctx context.Context, found changeImpact) error {
 	for _, snap := range found.released {
-		if c.s.Custody.At(snap.CustodyKey()).Restores(snap) && namesAll(found.Snapshots, showSnapshot(snap)) {
+		if c.s.Custody.At(snap.CustodyKey()).Restores(snap) && containsAllSnapshots(found.Snapshots, toAPISnapshot(snap)) {
 			return &api.Error{Code: api.CodeConflict, Message: fmt.Sprintf("%s does not contain snapshot %d, which %s needs", c.URL, snap.Generation, snap.Service),
 				Hint: "Wait until the restore has finished, or restore a different snapshot."}
 		}
@@ -159,24 +159,24 @@ func (c *change) permit(ctx context.Context, found survey) error {
 	switch {
 	case c.req.Plan != nil:
 		c.findExpiring(ctx, &found.RemotePlan)
-		if exceeds(found.RemotePlan, *c.req.Plan) {
-			return stalePlan(c.Name)
+		if exceedsAgreedPlan(found.RemotePlan, *c.req.Plan) {
+			return stalePlanError(c.Name)
 		}
 	case len(found.Snapshots) > 0 && !c.req.DropSnapshots:
-		return &api.Error{Code: api.CodeConflict, Message: fmt.Sprintf("%s is missing snapshots that only remote %s has: %s", c.URL, c.Name, withAges(found.Snapshots)),
+		return &api.Error{Code: api.CodeConflict, Message: fmt.Sprintf("%s is missing snapshots that only remote %s has: %s", c.URL, c.Name, formatSnapshotsWithAge(found.Snapshots)),
 			Hint: "Copy or mount the remote's files at the new location first, or add that location as another remote. Or discard the snapshots with --drop-snapshots."}
 	case found.Writer != nil && found.Writer.SinceRecovery && !c.req.DisplaceWriter:
 		return &api.Error{Code: api.CodeConflict,
-			Message: fmt.Sprintf("another cluster has backed up to remote %s since this cluster was recovered, most recently %s ago", c.Name, ageOf(*found.Writer.LastBackup)),
+			Message: fmt.Sprintf("another cluster has backed up to remote %s since this cluster was recovered, most recently %s ago", c.Name, formatAge(*found.Writer.LastBackup)),
 			Hint:    "If you are only testing a recovery, leave the remote read-only. To stop the other cluster's backups anyway, add --displace-writer."}
 	}
 	return nil
 }
 
-// commit stores a change. If the leader dies midway, State has too few copies, which the next backup records again, or
-// too many snapshots, which the next check reports.
-func (m *Manager) commit(ctx context.Context, c *change, found survey) (index uint64, err error) {
-	if err := m.disclaim(ctx, c.before(), found.copies); err != nil {
+// commitRemoteChange stores a changed remote in State. If the leader dies midway, State lists either too few copies, which the next backup records
+// again, or too many snapshots, which the next check reports.
+func (m *Manager) commitRemoteChange(ctx context.Context, c *remoteChange, found changeImpact) (index uint64, err error) {
+	if err := m.clearOffsiteCopies(ctx, c.currentRemote(), found.copies); err != nil {
 		return 0, err
 	}
 	if index, err = m.propose(ctx, state.SetRemote{Config: c.RemoteConfig, Revision: c.Revision}); err != nil {
@@ -185,11 +185,11 @@ func (m *Manager) commit(ctx context.Context, c *change, found survey) (index ui
 	if len(found.released) == 0 {
 		return index, nil
 	}
-	return m.writeOff(ctx, c.Name, found.released)
+	return m.writeOffSnapshots(ctx, c.Name, found.released)
 }
 
-// disclaim changes State.Offsite under a claim of its own, so that a backup to the old place cannot undo that.
-func (m *Manager) disclaim(ctx context.Context, r state.Remote, copies map[string]state.OffsiteCopy) error {
+// clearOffsiteCopies updates State.Offsite under a new claim on the remote, so that a backup still running to the old location cannot undo it.
+func (m *Manager) clearOffsiteCopies(ctx context.Context, r state.Remote, copies map[string]state.OffsiteCopy) error {
 	if len(copies) == 0 {
 		return nil
 	}

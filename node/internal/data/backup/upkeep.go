@@ -19,24 +19,23 @@ import (
 )
 
 const (
-	checkSample   = 256 << 20 // bytes that a check reads; providers charge for downloads
-	parallelReads = 8
-	shownDamages  = 3
+	checkSampleBytes  = 256 << 20 // limited because providers charge for downloads
+	parallelReads     = 8
+	maxDamageMessages = 3
 )
 
-// unreadable reports whether it is no use to read a backup again.
-func unreadable(err error) bool {
+func isPermanentReadError(err error) bool {
 	return errors.Is(err, repository.ErrDamaged) || errors.Is(err, repository.ErrUnknownKey) || errors.Is(err, remote.ErrNotFound)
 }
 
-// eachBackup reads backups and calls found for each, concurrently. damage is why one is unreadable.
+// eachBackup reads the backups concurrently, and calls found for each. For an unreadable backup, damage is the reason.
 func (r *Reader) eachBackup(ctx context.Context, refs []repository.BackupRef, found func(i int, b Backup, damage error)) error {
 	g, ctx := errgroup.WithContext(ctx)
 	g.SetLimit(parallelReads)
 	for i, ref := range refs {
 		g.Go(func() error {
 			b, err := r.Backup(ctx, ref)
-			if err != nil && !unreadable(err) {
+			if err != nil && !isPermanentReadError(err) {
 				return err
 			}
 			b.BackupRef = ref
@@ -47,7 +46,7 @@ func (r *Reader) eachBackup(ctx context.Context, refs []repository.BackupRef, fo
 	return g.Wait()
 }
 
-func stored(b Backup, damage error) plan.StoredBackup {
+func summarizeForRetention(b Backup, damage error) plan.StoredBackup {
 	out := plan.StoredBackup{ID: b.ID, At: b.Time, Broken: damage != nil, States: map[string]bool{}, Chains: map[string]time.Time{}}
 	rest := []byte(b.setup)
 	for _, snap := range b.Snapshots {
@@ -62,30 +61,30 @@ func stored(b Backup, damage error) plan.StoredBackup {
 	return out
 }
 
-// ReadAll returns the tables of contents of backups. That of a damaged one is empty.
+// ReadAll returns the table of contents of each backup. A damaged backup gets an empty one.
 func (r *Reader) ReadAll(ctx context.Context, refs []repository.BackupRef) ([]Backup, error) {
 	all := make([]Backup, len(refs))
 	return all, r.eachBackup(ctx, refs, func(i int, b Backup, _ error) { all[i] = b })
 }
 
-// retained are all backups of a remote, and why those stay that do.
-type retained struct {
+// retentionResult lists all backups on a remote, and the reason for keeping each backup that has not expired.
+type retentionResult struct {
 	refs []repository.BackupRef
 	all  []plan.StoredBackup
 	kept map[string]plan.KeepReason
 }
 
-func (w *worker) retention(ctx context.Context, r *Reader, broken []repository.BackupRef) (retained, error) {
+func (w *remoteWorker) applyRetentionPolicy(ctx context.Context, r *Reader, broken []repository.BackupRef) (retentionResult, error) {
 	w.listing.Lock()
 	defer w.listing.Unlock()
 	refs, err := r.Backups(ctx)
 	if err != nil {
-		return retained{}, err
+		return retentionResult{}, err
 	}
 	unread := slices.DeleteFunc(slices.Clone(refs), func(ref repository.BackupRef) bool { return w.contents[ref.ID].ID != "" })
 	read := make([]plan.StoredBackup, len(unread))
-	if err := r.eachBackup(ctx, unread, func(i int, b Backup, damage error) { read[i] = stored(b, damage) }); err != nil {
-		return retained{}, err
+	if err := r.eachBackup(ctx, unread, func(i int, b Backup, damage error) { read[i] = summarizeForRetention(b, damage) }); err != nil {
+		return retentionResult{}, err
 	}
 	all, contents := make([]plan.StoredBackup, len(refs)), map[string]plan.StoredBackup{}
 	for i, ref := range refs {
@@ -94,24 +93,24 @@ func (w *worker) retention(ctx context.Context, r *Reader, broken []repository.B
 		}
 		if !all[i].Broken {
 			contents[ref.ID] = all[i]
-			all[i].Broken = has(broken, ref)
+			all[i].Broken = containsBackup(broken, ref)
 		}
 	}
 	w.contents = contents
-	return retained{refs, all, plan.RetainBackups(w.cfg.Replica.State(), w.remote, all)}, nil
+	return retentionResult{refs, all, plan.RetainBackups(w.cfg.Replica.State(), w.remote, all)}, nil
 }
 
-func has(refs []repository.BackupRef, ref repository.BackupRef) bool {
+func containsBackup(refs []repository.BackupRef, ref repository.BackupRef) bool {
 	return slices.ContainsFunc(refs, func(r repository.BackupRef) bool { return r.ID == ref.ID })
 }
 
-func (w *worker) extendLocks(ctx context.Context, r *Reader) error {
+func (w *remoteWorker) extendLocks(ctx context.Context, r *Reader) error {
 	if w.remote.Lock == 0 {
 		return nil
 	}
-	backups, err := w.retention(ctx, r, w.brokenBackups())
+	backups, err := w.applyRetentionPolicy(ctx, r, w.brokenBackups())
 	if err == nil {
-		_, err = r.repo.ExtendLocks(ctx, backups.expired())
+		_, err = r.repo.ExtendLocks(ctx, backups.expiredBackups())
 	}
 	if err != nil {
 		return fmt.Errorf("extend the locks: %w", err)
@@ -119,14 +118,15 @@ func (w *worker) extendLocks(ctx context.Context, r *Reader) error {
 	return nil
 }
 
-// checkKept passes over the expired backups, of which a lock may preserve thousands. They count once a kept one is broken.
-func (w *worker) checkKept(ctx context.Context, r *Reader, opts repository.CheckOptions) (repository.CheckResult, error) {
+// checkUnexpiredBackups checks a remote but skips expired backups, of which object locks may preserve thousands. If an unexpired backup is broken,
+// the expired ones are checked too.
+func (w *remoteWorker) checkUnexpiredBackups(ctx context.Context, r *Reader, opts repository.CheckOptions) (repository.CheckResult, error) {
 	if w.remote.Writable() && opts.ReadBytes >= 0 {
-		backups, err := w.retention(ctx, r, w.brokenBackups())
+		backups, err := w.applyRetentionPolicy(ctx, r, w.brokenBackups())
 		if err != nil {
 			return repository.CheckResult{}, err
 		}
-		opts.Skip = backups.expired()
+		opts.Skip = backups.expiredBackups()
 	}
 	found, err := r.repo.Check(ctx, opts)
 	if err != nil || len(found.Broken) == 0 || len(opts.Skip) == 0 {
@@ -137,61 +137,61 @@ func (w *worker) checkKept(ctx context.Context, r *Reader, opts repository.Check
 	return found, err
 }
 
-func (r retained) expired() []repository.BackupRef {
+func (r retentionResult) expiredBackups() []repository.BackupRef {
 	return slices.DeleteFunc(slices.Clone(r.refs), func(ref repository.BackupRef) bool { return r.kept[ref.ID] != "" })
 }
 
-// check looks for damage. It fails only if it cannot look.
-func (w *worker) check(ctx context.Context, r *Reader, readAll bool) (outcome, error) {
-	opts := repository.CheckOptions{ReadBytes: checkSample}
+// checkForDamage examines a remote for damage. Damage is part of the outcome; an error means that the check could not run.
+func (w *remoteWorker) checkForDamage(ctx context.Context, r *Reader, readAll bool) (taskOutcome, error) {
+	opts := repository.CheckOptions{ReadBytes: checkSampleBytes}
 	before := w.cfg.Replica.State().Remotes.At(w.remote.Name)
 	if last := before.Tasks[state.TaskCheck]; readAll {
 		opts.ReadBytes = -1
 	} else if last.Requested <= last.Index && time.Since(before.Damage.Since) < plan.BackupEvery {
-		opts.ReadBytes = 0 // it only follows a repair, and is repeated often
+		opts.ReadBytes = 0 // this check only follows up on a repair and is repeated often, so it downloads no data
 	}
 	refs, err := r.Backups(ctx)
 	if err != nil {
-		return outcome{}, err
+		return taskOutcome{}, err
 	}
-	found, err := w.checkKept(ctx, r, opts)
+	found, err := w.checkUnexpiredBackups(ctx, r, opts)
 	if err != nil {
-		return outcome{}, err
+		return taskOutcome{}, err
 	}
-	news := slices.ContainsFunc(found.Broken, func(ref repository.BackupRef) bool { return !has(w.brokenBackups(), ref) })
+	news := slices.ContainsFunc(found.Broken, func(ref repository.BackupRef) bool { return !containsBackup(w.brokenBackups(), ref) })
 	w.broken.Store(&found.Broken)
-	if before.Writable() && before.Last.ID != "" && !has(refs, repository.BackupRef{ID: before.Last.ID}) {
+	if before.Writable() && before.Last.ID != "" && !containsBackup(refs, repository.BackupRef{ID: before.Last.ID}) {
 		found.Problems = append(found.Problems, fmt.Errorf("the newest backup, %s, is missing", before.Last.ID))
 	}
-	damage := damageOf(found, refs)
+	damage := describeDamage(found, refs)
 	if damage.Cause == "" && before.Writable() {
-		if damage, err = w.threat(ctx, r); err != nil {
-			return outcome{}, err
+		if damage, err = w.findThreatToBackups(ctx, r); err != nil {
+			return taskOutcome{}, err
 		}
 	}
-	out := outcome{damage: &damage, summary: fmt.Sprintf("%s in %s checked, %s read", count(found.Backups, "backup"), count(found.Packs, "pack"), units.Bytes(found.Read))}
+	out := taskOutcome{damage: &damage, summary: fmt.Sprintf("%s in %s checked, %s read", countWithNoun(found.Backups, "backup"), countWithNoun(found.Packs, "pack"), units.Bytes(found.Read))}
 	if damage.Cause != "" && before.Writable() && (news || damage.Cause != before.Damage.Cause && damage.Cause != state.CauseLost) {
-		out.next = state.TaskBackup // which repairs what it can
+		out.next = state.TaskBackup // a backup uploads again what it can of the damaged data
 	}
 	return out, nil
 }
 
-// threat finds what endangers backups that are still whole.
-func (w *worker) threat(ctx context.Context, r *Reader) (state.RemoteFailure, error) {
+// findThreatToBackups looks for bucket lifecycle rules and tampering, which endanger backups that are still intact.
+func (w *remoteWorker) findThreatToBackups(ctx context.Context, r *Reader) (state.RemoteFailure, error) {
 	switch err := remote.CheckLifecycle(ctx, r.store); {
 	case errors.Is(err, remote.ErrLifecycle):
-		return failureOf(err, time.Now().UTC()), nil
+		return toRemoteFailure(err, time.Now().UTC()), nil
 	case err != nil:
 		return state.RemoteFailure{}, err
 	}
-	return w.tampering(ctx)
+	return w.checkTampering(ctx)
 }
 
-// tampering finds objects that another program has deleted or overwritten, and that the bucket's versions still have.
-// Only those since this writer's marker count. A new login brings a new marker, and so ends the problem.
-func (w *worker) tampering(ctx context.Context) (state.RemoteFailure, error) {
-	objects, err := w.recalled.List(ctx, "")
-	name := marker(w.remote.Owner, w.cluster.Epoch)
+// checkTampering finds objects that another program has deleted or overwritten, and that survive as old versions in the bucket. Only changes since
+// this cluster's writer marker count. A new login creates a new marker, and so clears the problem.
+func (w *remoteWorker) checkTampering(ctx context.Context) (state.RemoteFailure, error) {
+	objects, err := w.cache.List(ctx, "")
+	name := writerMarkerName(w.remote.Owner, w.cluster.Epoch)
 	own := slices.IndexFunc(objects, func(o remote.Object) bool { return o.Name == name })
 	for i, o := range objects {
 		if own >= 0 && o.Hidden && !strings.HasPrefix(o.Name, remote.ProbePrefix) && (i == own || o.Modified.After(objects[own].Modified)) {
@@ -202,7 +202,7 @@ func (w *worker) tampering(ctx context.Context) (state.RemoteFailure, error) {
 	return state.RemoteFailure{}, err
 }
 
-func damageOf(found repository.CheckResult, refs []repository.BackupRef) state.RemoteFailure {
+func describeDamage(found repository.CheckResult, refs []repository.BackupRef) state.RemoteFailure {
 	var texts []string
 	for _, problem := range found.Problems {
 		texts = append(texts, problem.Error())
@@ -214,22 +214,22 @@ func damageOf(found repository.CheckResult, refs []repository.BackupRef) state.R
 		return state.RemoteFailure{}
 	case len(found.Broken) == 0 && len(found.BrokenDeposits) > 0:
 		damage.Cause = state.CauseLost
-		texts = slices.Insert(texts, 0, count(len(found.BrokenDeposits), "snapshot")+" stored on the remote rather than on a node cannot be restored in full")
+		texts = slices.Insert(texts, 0, countWithNoun(len(found.BrokenDeposits), "snapshot")+" stored on the remote rather than on a node cannot be restored in full")
 	case len(found.Broken) == 0:
-	case len(refs) > 0 && has(found.Broken, refs[0]):
+	case len(refs) > 0 && containsBackup(found.Broken, refs[0]):
 		texts = slices.Insert(texts, 0, "the newest backup cannot be restored in full")
 	default:
 		damage.Cause = state.CauseLost
-		texts = slices.Insert(texts, 0, count(len(found.Broken), "older backup")+" cannot be restored in full, but the newest backup can")
+		texts = slices.Insert(texts, 0, countWithNoun(len(found.Broken), "older backup")+" cannot be restored in full, but the newest backup can")
 	}
 	if len(found.BrokenDeposits) > 0 {
 		texts[0] += " (try isonomia backup run first: it uploads again the parts that the services' files still contain)"
 	}
-	damage.Message = brief(some(texts, shownDamages, "; "))
+	damage.Message = sanitizeMessage(joinTruncated(texts, maxDamageMessages, "; "))
 	return damage
 }
 
-func (w *worker) brokenBackups() []repository.BackupRef {
+func (w *remoteWorker) brokenBackups() []repository.BackupRef {
 	if refs := w.broken.Load(); refs != nil {
 		return *refs
 	}

@@ -8,37 +8,37 @@ import (
 	"github.com/isonomia-mesh/isonomia/internal/wait"
 )
 
-// TCP fills the queue in front of a slow line, and heartbeats to other nodes then wait in it. So uploads slow down when
-// the round trips to those nodes grow, as transfers in the mesh do.
+// On a slow uplink, TCP fills the router's queue, and heartbeats to other nodes wait in it. So uploads slow down when the round-trip times to those
+// nodes grow, as transfers between nodes do.
 const (
-	queueTarget = 60 * time.Millisecond // the delay that uploads may add, plus a quarter of the round trip
-	uplinkRound = 100 * time.Millisecond
-	uplinkSlack = 10 * time.Millisecond // a sender that woke late may catch up by so much
-	blindRound  = time.Second           // without a new measurement the rate grows only after this
-	idleAfter   = 10 * time.Second      // the rate is out of date
+	targetQueueDelay         = 60 * time.Millisecond // the delay that uploads may add, on top of a quarter of the usual round-trip time
+	rateAdjustInterval       = 100 * time.Millisecond
+	maxCatchUpTime           = 10 * time.Millisecond // a sender that woke up late may catch up by this much
+	unmeasuredGrowthInterval = time.Second           // without a new round-trip measurement, the rate grows only this often
+	pacerIdleTimeout         = 10 * time.Second      // after this long without uploads, the rate is reset
 
-	leastRate = 16 << 10 // bytes a second
-	firstRate = 128 << 10
+	minPacedBytesPerSecond     = 16 << 10
+	initialPacedBytesPerSecond = 128 << 10
 )
 
-// uplink spaces the uploads to one remote.
-type uplink struct {
+// uploadPacer limits the upload rate to one remote, so that uploads do not delay the cluster's own traffic.
+type uploadPacer struct {
 	roundTrips func() map[string]time.Duration
 
-	mu       sync.Mutex // guards what follows
+	mu       sync.Mutex // guards the fields below
 	rate     float64
 	target   time.Duration
-	starting bool      // the rate grows fast
-	next     time.Time // when the next bytes may go
+	starting bool      // slow start: the rate grows quickly
+	next     time.Time // when the next bytes may be sent
 	base     map[string]time.Duration
 	last     map[string]time.Duration
-	began    time.Time // of this round
-	sent     float64   // in it
-	changed  time.Time // when the rate last did
+	began    time.Time // start of the current adjustment interval
+	sent     float64   // bytes sent in the current interval
+	changed  time.Time // when the rate last changed
 }
 
-// wait returns when n more bytes may be sent.
-func (l *uplink) wait(ctx context.Context, n int) error {
+// wait blocks until n more bytes may be sent.
+func (l *uploadPacer) wait(ctx context.Context, n int) error {
 	for n > 0 && ctx.Err() == nil {
 		granted, pause := l.reserve(time.Now(), n)
 		if n -= granted; pause > 0 {
@@ -48,37 +48,37 @@ func (l *uplink) wait(ctx context.Context, n int) error {
 	return ctx.Err()
 }
 
-// reserve returns how many of want bytes may be sent, and after what pause.
-func (l *uplink) reserve(now time.Time, want int) (n int, pause time.Duration) {
+// reserve returns how many of the wanted bytes may be sent next, and how long to pause before sending them.
+func (l *uploadPacer) reserve(now time.Time, want int) (n int, pause time.Duration) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	if now.Sub(l.began) > idleAfter {
-		l.rate, l.target, l.starting, l.base, l.sent = firstRate, queueTarget, true, map[string]time.Duration{}, 0
+	if now.Sub(l.began) > pacerIdleTimeout {
+		l.rate, l.target, l.starting, l.base, l.sent = initialPacedBytesPerSecond, targetQueueDelay, true, map[string]time.Duration{}, 0
 	}
-	if now.Sub(l.began) >= uplinkRound {
-		l.endRound(now)
+	if now.Sub(l.began) >= rateAdjustInterval {
+		l.adjustRate(now)
 	}
 	if len(l.last) == 0 {
 		return want, 0
 	}
-	n = min(want, int(l.rate*uplinkRound.Seconds()/4))
-	pause = max(l.next.Sub(now), -uplinkSlack)
+	n = min(want, int(l.rate*rateAdjustInterval.Seconds()/4))
+	pause = max(l.next.Sub(now), -maxCatchUpTime)
 	l.next, l.sent = now.Add(pause+time.Duration(float64(n)/l.rate*float64(time.Second))), l.sent+float64(n)
 	return n, pause
 }
 
-func (l *uplink) endRound(now time.Time) {
-	delay, measured := l.measure()
+func (l *uploadPacer) adjustRate(now time.Time) {
+	delay, measured := l.measureExtraDelay()
 	rate := l.rate
 	switch {
-	case delay > l.target && rate == leastRate: // the delay is not ours: another route, or a busy machine
-		l.target, l.starting = delay+queueTarget, true
+	case delay > l.target && rate == minPacedBytesPerSecond: // at the minimum rate, the delay must have another cause, such as a new route or a busy machine
+		l.target, l.starting = delay+targetQueueDelay, true
 	case delay > l.target:
-		rate, l.starting = max(rate*0.7, leastRate), false
-	case l.sent < rate*now.Sub(l.began).Seconds()/2: // something else is slower
-	case delay > l.target-queueTarget/2:
+		rate, l.starting = max(rate*0.7, minPacedBytesPerSecond), false
+	case l.sent < rate*now.Sub(l.began).Seconds()/2: // something other than the pacer limits the upload, so keep the rate
+	case delay > l.target-targetQueueDelay/2:
 		rate, l.starting = rate*1.02, false
-	case !measured && now.Sub(l.changed) < blindRound:
+	case !measured && now.Sub(l.changed) < unmeasuredGrowthInterval:
 	case l.starting:
 		rate *= 1.25
 	default:
@@ -90,8 +90,8 @@ func (l *uplink) endRound(now time.Time) {
 	l.began, l.sent = now, 0
 }
 
-// measure returns by how much the new round trips exceed their usual lengths. A dead node's is never new.
-func (l *uplink) measure() (delay time.Duration, measured bool) {
+// measureExtraDelay returns how far new round-trip times exceed their usual values. Unchanged times, as of a dead node, are ignored.
+func (l *uploadPacer) measureExtraDelay() (delay time.Duration, measured bool) {
 	trips := l.roundTrips()
 	for node, trip := range trips {
 		if base, ok := l.base[node]; !ok || trip < base {

@@ -13,8 +13,8 @@ func send(bytesPerSecond float64, trip func(elapsed, queue time.Duration) time.D
 	began := time.Unix(1e9, 0)
 	now, drained, sent := began, began, 0.0
 	history := [][2]time.Time{{began, began}} // when a slice was sent, and when it had left
-	l := &uplink{roundTrips: func() map[string]time.Duration {
-		then := now.Add(-uplinkRound) // a measurement is late
+	l := &uploadPacer{roundTrips: func() map[string]time.Duration {
+		then := now.Add(-rateAdjustInterval) // a measurement is late
 		for len(history) > 1 && history[1][0].Before(then) {
 			history = history[1:]
 		}

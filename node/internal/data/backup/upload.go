@@ -18,27 +18,26 @@ import (
 )
 
 const (
-	shownGaps = 3
-	// sourceTries is how many snapshots of one state are asked for in vain, before only the remote is looked at.
-	sourceTries = 2
-	// catchUps is how often a backup goes on with a state's newer snapshots. Each finds less to upload than the one before.
-	catchUps = 10
+	maxGapMessages = 3
+	// maxSnapshotFetchFailures is how many of a service's snapshots may fail to be fetched from nodes before only data already on the remote is used.
+	maxSnapshotFetchFailures = 2
+	// maxSnapshotSwitches limits how often a running backup switches to a service's newer snapshots. Each switch leaves less to upload.
+	maxSnapshotSwitches = 10
 )
 
-// upload is one backup in the making.
-type upload struct {
-	*worker
+type backupRun struct {
+	*remoteWorker
 	from     *state.State
 	to       *repository.Upload
 	previous Backup
 	next     Backup
-	gaps     []string        // what could not be read, and why
-	fatal    error           // the remote has failed
-	cuts     map[string]bool // see plan.CutsForBackup
+	gaps     []string        // the snapshots and packages that could not be read, with the reasons
+	fatal    error           // set once the remote itself has failed
+	cuts     map[string]bool // keys of the snapshots in snapshot groups; see plan.CutsForBackup
 }
 
-// backUp makes a backup of s. It goes on without what the cluster cannot read, and then also returns errIncomplete.
-func (w *worker) backUp(ctx context.Context, r *Reader, s *state.State) (outcome, error) {
+// backUp makes a backup of s. If some data cannot be read, it completes the backup without that data, and also returns errBackupIncomplete.
+func (w *remoteWorker) backUp(ctx context.Context, r *Reader, s *state.State) (taskOutcome, error) {
 	w.backingUp.Lock()
 	defer w.backingUp.Unlock()
 	w.uploading.RLock()
@@ -46,25 +45,25 @@ func (w *worker) backUp(ctx context.Context, r *Reader, s *state.State) (outcome
 	w.sources.Store(w.remote.Name, s)
 	defer w.sources.Delete(w.remote.Name)
 	defer w.uploads.Delete(w.remote.Name)
-	u, err := w.begin(ctx, r, s)
+	u, err := w.beginBackup(ctx, r, s)
 	if err != nil {
-		return outcome{}, err
+		return taskOutcome{}, err
 	}
 	out, err := u.run(ctx)
 	u.to.Close()
-	if isMinor := w.made.saved.State != s; err == nil && !isMinor {
+	if isMinor := w.lastBackup.saved.State != s; err == nil && !isMinor {
 		err = r.repo.RecordDeposits(ctx)
 	}
 	if err == nil {
 		err = w.extendLocks(ctx, r)
 	}
 	if err == nil && len(u.gaps) > 0 {
-		err = fmt.Errorf("%w %s", errIncomplete, some(u.gaps, shownGaps, "; "))
+		err = fmt.Errorf("%w %s", errBackupIncomplete, joinTruncated(u.gaps, maxGapMessages, "; "))
 	}
 	return out, err
 }
 
-func (w *worker) publishKeys(ctx context.Context, r *Reader, s *state.State) error {
+func (w *remoteWorker) publishKeys(ctx context.Context, r *Reader, s *state.State) error {
 	keys, err := w.cfg.Keys.RecoveryRecipients(s.Cluster)
 	if err != nil {
 		return err
@@ -76,12 +75,12 @@ func (w *worker) publishKeys(ctx context.Context, r *Reader, s *state.State) err
 	return r.repo.PublishKeys(ctx, recipients, slices.Concat(r.ManagersKeys...))
 }
 
-func (w *worker) begin(ctx context.Context, r *Reader, s *state.State) (_ *upload, err error) {
+func (w *remoteWorker) beginBackup(ctx context.Context, r *Reader, s *state.State) (_ *backupRun, err error) {
 	if err := w.publishKeys(ctx, r, s); err != nil {
 		return nil, err
 	}
-	u := &upload{worker: w, from: s, cuts: plan.CutsForBackup(s, w.remote.Name)}
-	if u.previous, err = w.newest(ctx, r); err != nil {
+	u := &backupRun{remoteWorker: w, from: s, cuts: plan.CutsForBackup(s, w.remote.Name)}
+	if u.previous, err = w.newestBackup(ctx, r); err != nil {
 		return nil, err
 	}
 	var total int64
@@ -96,34 +95,34 @@ func (w *worker) begin(ctx context.Context, r *Reader, s *state.State) (_ *uploa
 	return u, err
 }
 
-func (u *upload) run(ctx context.Context) (outcome, error) {
+func (u *backupRun) run(ctx context.Context) (taskOutcome, error) {
 	copies := map[string]state.OffsiteCopy{}
 	for _, component := range plan.BackedUp(u.from, u.remote.Name) {
-		if snaps := u.addComponent(ctx, component); len(snaps) > 0 {
+		if snaps := u.addServiceSnapshots(ctx, component); len(snaps) > 0 {
 			u.next.Snapshots, copies[component] = append(u.next.Snapshots, snaps...), plan.CopyOf(snaps)
 		}
 	}
 	u.addPackages(ctx)
 	if u.from.Remotes.At(u.remote.Name).Damage.Cause != "" {
-		u.repair(ctx)
+		u.repairBrokenBackups(ctx)
 	}
-	if u.fatal != nil || u.repeatsFailure(copies) {
-		return outcome{}, u.fatal
+	if u.fatal != nil || u.isIdenticalRetry(copies) {
+		return taskOutcome{}, u.fatal
 	}
 	made, err := u.commit(ctx)
 	if err != nil {
-		return outcome{}, err
+		return taskOutcome{}, err
 	}
-	return outcome{backup: state.BackupRecord{ID: made.ID, At: made.Time.UTC(), Setup: plan.SetupDigest(u.from)}, copies: u.changes(copies, made.Time.UTC()),
-		summary: fmt.Sprintf("backup %s has %s and %s; %s sent", made.ID, count(len(copies), "state"), count(len(u.next.Packages), "package"), units.Bytes(u.to.Progress().Uploaded))}, nil
+	return taskOutcome{backup: state.BackupRecord{ID: made.ID, At: made.Time.UTC(), Setup: plan.SetupDigest(u.from)}, copies: u.changedOffsiteCopies(copies, made.Time.UTC()),
+		summary: fmt.Sprintf("backup %s has %s and %s; %s sent", made.ID, countWithNoun(len(copies), "state"), countWithNoun(len(u.next.Packages), "package"), units.Bytes(u.to.Progress().Uploaded))}, nil
 }
 
-// addComponent returns the snapshots that the backup has of a component. If one cannot be read, the next best takes its
-// place, from the cluster or from the previous backup.
-func (u *upload) addComponent(ctx context.Context, component string) []state.Snapshot {
+// addServiceSnapshots uploads a service's snapshots, and returns those that the backup now has. An unreadable snapshot is replaced by the next best,
+// from the cluster or from the previous backup.
+func (u *backupRun) addServiceSnapshots(ctx context.Context, component string) []state.Snapshot {
 	candidates := u.from.ComponentSnapshots(component)
 	newest := plan.CopyOf(plan.BackupSnapshots(candidates))
-	if u.from.Offsite.Has(state.OffsiteKey(u.remote.Name, component)) { // else the previous backup may be another cluster's
+	if u.from.Offsite.Has(state.OffsiteKey(u.remote.Name, component)) { // without such an entry, the previous backup may belong to another cluster
 		for _, snap := range u.previous.SnapshotsOf(component) {
 			if !u.from.Snapshots.Has(snap.Key()) && (newest.ID == "" || snap.Generation < newest.Generation) {
 				candidates = append(candidates, snap)
@@ -133,7 +132,7 @@ func (u *upload) addComponent(ctx context.Context, component string) []state.Sna
 	wanted, told := plan.CopyOf(plan.BackupSnapshots(candidates)), false
 	added, uploaded := map[uint64]bool{}, u.from.Offsite.At(state.OffsiteKey(u.remote.Name, component)).Generation
 	if u.from.Remotes.At(u.remote.Name).Tasks[state.TaskBackup].Failure.Cause != "" {
-		uploaded = 0 // the last backup may have gone on without the end of an older chain
+		uploaded = 0 // the failed backup may have skipped the end of an older WAL chain
 	}
 	slices.SortFunc(candidates, func(a, b state.Snapshot) int { return cmp.Compare(a.Generation, b.Generation) })
 	known := u.from
@@ -151,14 +150,14 @@ func (u *upload) addComponent(ctx context.Context, component string) []state.Sna
 			return chosen
 		}
 		snap := chosen[i]
-		err := u.addSnapshot(ctx, snap, failures < sourceTries)
+		err := u.addSnapshot(ctx, snap, failures < maxSnapshotFetchFailures)
 		if added[snap.Generation] = err == nil; err == nil {
 			continue
 		}
 		candidates = slices.DeleteFunc(candidates, func(c state.Snapshot) bool { return c.Generation == snap.Generation })
-		// An upload may take hours, while a chain replaces its snapshot each minute. The nodes then delete what only the old one had.
-		if now := u.cfg.Replica.State(); known.Snapshots.Has(snap.Key()) && !now.Snapshots.Has(snap.Key()) && caughtUp < catchUps && u.fatal == nil {
-			candidates = withNewer(candidates, now.ComponentSnapshots(component))
+		// Switch to newer snapshots: an upload may take hours, but nodes replace a WAL snapshot every minute and delete the old data.
+		if now := u.cfg.Replica.State(); known.Snapshots.Has(snap.Key()) && !now.Snapshots.Has(snap.Key()) && caughtUp < maxSnapshotSwitches && u.fatal == nil {
+			candidates = appendNewerSnapshots(candidates, now.ComponentSnapshots(component))
 			wanted = plan.CopyOf(plan.BackupSnapshots(candidates))
 			known = now
 			caughtUp++
@@ -172,8 +171,8 @@ func (u *upload) addComponent(ctx context.Context, component string) []state.Sna
 	}
 }
 
-// withNewer adds the snapshots that are newer than all candidates. Both lists are sorted by generation.
-func withNewer(candidates, present []state.Snapshot) []state.Snapshot {
+// appendNewerSnapshots appends the snapshots in present that are newer than all candidates. Both lists are sorted by generation.
+func appendNewerSnapshots(candidates, present []state.Snapshot) []state.Snapshot {
 	for _, snap := range present {
 		if len(candidates) == 0 || snap.Generation > candidates[len(candidates)-1].Generation {
 			candidates = append(candidates, snap)
@@ -182,35 +181,35 @@ func withNewer(candidates, present []state.Snapshot) []state.Snapshot {
 	return candidates
 }
 
-func (u *upload) addSnapshot(ctx context.Context, snap state.Snapshot, askHolders bool) error {
+func (u *backupRun) addSnapshot(ctx context.Context, snap state.Snapshot, askHolders bool) error {
 	component := snap.CustodyKey()
 	if err := u.cfg.Store.UseStateKeys(u.reader.SnapshotKeys(u.from, component)...); err != nil {
 		return err
 	}
 	if !askHolders {
-		return u.add(ctx, ScopeOf(component), nil, snap.ID, snap.Facts)
+		return u.addTrees(ctx, ScopeOf(component), nil, snap.ID, snap.Facts)
 	}
-	now := u.cfg.Replica.State() // an upload may take hours
+	now := u.cfg.Replica.State() // the holders may have changed, because an upload may take hours
 	holders := slices.Concat([]string{snap.Node}, snap.Holders, now.Snapshots.At(snap.Key()).Holders)
 	sources, holding := u.cfg.Sources(holders), cmp.Or(now.Snapshots.At(snap.Key()).Remote, snap.Remote)
 	if holding != "" && holding != u.remote.Name {
-		sources = append(sources, heldBy(holding, component, u.lend))
+		sources = append(sources, remoteSnapshotSource(holding, component, u.sendObjects))
 	}
-	err := u.add(ctx, ScopeOf(component), sources, snap.ID, snap.Facts)
+	err := u.addTrees(ctx, ScopeOf(component), sources, snap.ID, snap.Facts)
 	if err != nil && holding == "" && !slices.ContainsFunc(holders, func(id string) bool { return now.IsMember(id) && !now.Nodes.At(id).Down }) {
 		return fmt.Errorf("%s is down, and no other node that is up has a copy of the data to back up", now.NodeName(snap.Node))
 	}
 	return err
 }
 
-func (u *upload) add(ctx context.Context, scope repository.Scope, sources []snapshotstore.Source, trees ...string) error {
+func (u *backupRun) addTrees(ctx context.Context, scope repository.Scope, sources []snapshotstore.Source, trees ...string) error {
 	if u.fatal != nil {
 		return u.fatal
 	}
 	roots, err := parseRoots(trees...)
 	for _, root := range roots {
 		if err := u.to.Add(ctx, scope, root, sources); err != nil {
-			if ctx.Err() != nil || remoteFails(err) {
+			if ctx.Err() != nil || isRemoteWideFailure(err) {
 				u.fatal = err
 			}
 			return err
@@ -219,11 +218,11 @@ func (u *upload) add(ctx context.Context, scope repository.Scope, sources []snap
 	return err
 }
 
-func (u *upload) addPackages(ctx context.Context) {
-	// No recovery brings the history back. With its packages, monthly backups would keep every image of a year.
+func (u *backupRun) addPackages(ctx context.Context) {
+	// Skip the packages of old generations: a recovery never restores them, and monthly backups would keep every image of a year.
 	packages, sources := plan.BackupPackages(u.from, nil), u.cfg.Sources(nil)
 	for _, tree := range state.SortedKeys(packages) {
-		if err := u.add(ctx, PackagesScope, sources, tree); err == nil {
+		if err := u.addTrees(ctx, PackagesScope, sources, tree); err == nil {
 			u.next.Packages = append(u.next.Packages, tree)
 		} else if service := packages[tree]; service != "" {
 			u.gaps = append(u.gaps, fmt.Sprintf("the package of %s: %v", service, err))
@@ -231,8 +230,8 @@ func (u *upload) addPackages(ctx context.Context) {
 	}
 }
 
-// repair sends again what the broken backups lack, as far as the cluster still has it. The next check tells how far.
-func (u *upload) repair(ctx context.Context) {
+// repairBrokenBackups uploads again the data that broken backups lack, as far as the cluster still has it. The next check shows the result.
+func (u *backupRun) repairBrokenBackups(ctx context.Context) {
 	tried := map[string]bool{}
 	for _, ref := range u.brokenBackups() {
 		b, _ := u.reader.Backup(ctx, ref)
@@ -243,25 +242,25 @@ func (u *upload) repair(ctx context.Context) {
 		}
 		for _, tree := range b.Packages {
 			if !tried[tree] {
-				tried[tree], _ = true, u.add(ctx, PackagesScope, u.cfg.Sources(nil), tree)
+				tried[tree], _ = true, u.addTrees(ctx, PackagesScope, u.cfg.Sources(nil), tree)
 			}
 		}
 	}
 }
 
-// repeatsFailure reports whether this is a retry that would only write the previous backup once more.
-func (u *upload) repeatsFailure(copies map[string]state.OffsiteCopy) bool {
+// isIdenticalRetry reports whether this is a retry that would only write the previous backup once more.
+func (u *backupRun) isIdenticalRetry(copies map[string]state.OffsiteCopy) bool {
 	r := u.from.Remotes.At(u.remote.Name)
 	last := r.Tasks[state.TaskBackup]
 	return len(u.gaps) > 0 && last.Failure.Cause == state.CauseSource && last.Requested <= last.Index &&
 		r.Last.ID == u.previous.ID && r.Last.Setup == plan.SetupDigest(u.from) && time.Since(r.Last.At).Abs() < plan.BackupEvery &&
-		len(u.changes(copies, time.Time{})) == 0 && slices.Equal(u.next.Packages, u.previous.Packages)
+		len(u.changedOffsiteCopies(copies, time.Time{})) == 0 && slices.Equal(u.next.Packages, u.previous.Packages)
 }
 
-func (u *upload) commit(ctx context.Context) (made repository.Backup, err error) {
+func (u *backupRun) commit(ctx context.Context) (made repository.Backup, err error) {
 	saved, commit := savedState{u.from, u.now()}, u.to.Commit
-	if u.isMinor() {
-		saved, commit = u.made.saved, u.to.CommitMinor
+	if u.isWALOnlyBackup() {
+		saved, commit = u.lastBackup.saved, u.to.CommitMinor
 	}
 	var checkpoint bytes.Buffer
 	if err := codec.WriteState(&checkpoint, saved.State); err != nil {
@@ -271,21 +270,21 @@ func (u *upload) commit(ctx context.Context) (made repository.Backup, err error)
 		return made, err
 	}
 	u.next.setup = plan.SetupDigest(u.from)
-	items, err := u.next.items()
+	items, err := u.next.repositoryItems()
 	if err != nil {
 		return made, err
 	}
-	if err := u.fence(ctx, u.reader); err != nil {
+	if err := u.confirmWriteAccess(ctx, u.reader); err != nil {
 		return made, err
 	}
 	if made, err = commit(ctx, items); err != nil {
 		return made, err
 	}
-	return made, u.remember(made, saved)
+	return made, u.cacheBackup(made, saved)
 }
 
-// changes returns how State's copies differ from those of a backup.
-func (u *upload) changes(copies map[string]state.OffsiteCopy, at time.Time) map[string]state.OffsiteCopy {
+// changedOffsiteCopies returns the entries of State.Offsite that must change to match the copies in a new backup.
+func (u *backupRun) changedOffsiteCopies(copies map[string]state.OffsiteCopy, at time.Time) map[string]state.OffsiteCopy {
 	changed, prefix := map[string]state.OffsiteCopy{}, state.OffsiteKey(u.remote.Name, "")
 	for key := range u.from.Offsite.Refs(prefix) {
 		if component := key[len(prefix):]; copies[component].ID == "" {

@@ -23,50 +23,50 @@ import (
 )
 
 const (
-	copiesPerEntry = 1000
-	longestSleep   = time.Minute // timers stand still while the machine does, and do not notice that the clock was set
+	maxCopiesPerLogEntry = 1000
+	maxWorkerSleep       = time.Minute // wake up regularly, because timers miss a suspended machine and changes of the clock
 )
 
-// worker does the tasks on one revision of a remote.
-type worker struct {
+// remoteWorker runs the backups, prunes and checks on one backup remote, for as long as the remote's settings stay the same.
+type remoteWorker struct {
 	*Manager
 	remote  state.Remote
 	cluster state.Cluster
 	claim   uint64
-	life    context.Context // ends with the worker
-	meter   remote.Meter    // since the last record
-	owned   atomic.Int64    // when the remote last showed this cluster as its writer, in Unix seconds
+	life    context.Context // cancelled when the worker stops
+	meter   remote.Meter    // traffic since the last task was recorded
+	owned   atomic.Int64    // when the remote last confirmed this cluster as its writer, in Unix seconds
 
-	uploading sync.RWMutex // shared by uploads; a prune of a full remote excludes them
-	backingUp sync.Mutex   // an eviction waits for it: a backup knows only the packs of when it began
-	made      made         // guarded by backingUp
+	uploading  sync.RWMutex // read-locked by uploads; write-locked while a full remote is pruned
+	backingUp  sync.Mutex   // held by a backup; evictions wait, because a backup knows only the packs that existed at its start
+	lastBackup lastBackup   // guarded by backingUp
 
 	upkeep *semaphore.Weighted // held by a prune or a check
 
-	opening  sync.Mutex // guards reader
-	reader   *Reader
-	recalled recallingStore
+	opening sync.Mutex // guards reader
+	reader  *Reader
+	cache   cachingStore
 
-	recording sync.Mutex // held from reading the remote's row until it is replaced
+	recording sync.Mutex // held from reading the remote's entry in State until it is updated
 
 	listing  sync.Mutex                   // guards contents
-	contents map[string]plan.StoredBackup // by id
+	contents map[string]plan.StoredBackup // cached tables of contents, by backup id
 
-	broken atomic.Pointer[[]repository.BackupRef] // by the last check
+	broken atomic.Pointer[[]repository.BackupRef] // the backups that the last check found broken
 }
 
-// outcome is what a task has achieved, which may be something although it has failed.
-type outcome struct {
+// taskOutcome is what a task on a remote has achieved. A failed task may still have achieved something.
+type taskOutcome struct {
 	summary string
 	backup  state.BackupRecord
-	copies  map[string]state.OffsiteCopy // that change
-	damage  *state.RemoteFailure         // nil: it has not looked
-	next    state.RemoteTask             // to request; "" = none
+	copies  map[string]state.OffsiteCopy // the entries of State.Offsite that change
+	damage  *state.RemoteFailure         // nil if the task did not look for damage
+	next    state.RemoteTask             // a follow-up task to request; empty for none
 }
 
-func (w *worker) run(ctx context.Context) (err error) {
+func (w *remoteWorker) run(ctx context.Context) (err error) {
 	if w.remote.Writable() && w.remote.KeyHolders != plan.KeyHolders(w.cluster) {
-		if err := w.rotateKey(ctx); !errors.Is(err, errSealed) { // which the first task reports
+		if err := w.rotateKey(ctx); !errors.Is(err, errCredentialsLost) { // lost credentials are reported by the first task
 			return err
 		}
 	}
@@ -77,9 +77,9 @@ func (w *worker) run(ctx context.Context) (err error) {
 	w.life = both
 	w.upkeep = semaphore.NewWeighted(1)
 	w.workers.Store(w.remote.Name, w)
-	g.Go(func() error { return w.loop(both, state.TaskBackup) })
-	g.Go(func() error { // these may take hours
-		return w.loop(both, state.TaskPruneDamaged, state.TaskPrune, state.TaskReadData, state.TaskCheck)
+	g.Go(func() error { return w.runDueTasks(both, state.TaskBackup) })
+	g.Go(func() error { // these tasks may take hours, so they run apart from backups
+		return w.runDueTasks(both, state.TaskPruneDamaged, state.TaskPrune, state.TaskReadData, state.TaskCheck)
 	})
 	err = g.Wait()
 	w.workers.Delete(w.remote.Name)
@@ -93,13 +93,13 @@ func (w *worker) run(ctx context.Context) (err error) {
 	return err
 }
 
-// superseded reports whether the remote's settings or the holders of its keys have changed.
-func (w *worker) superseded(s *state.State) bool {
+// isOutdated reports whether the remote's settings, or the set of managers that know its keys, have changed since the worker started.
+func (w *remoteWorker) isOutdated(s *state.State) bool {
 	return s.Remotes.At(w.remote.Name).Revision != w.remote.Revision || keyring.Exposed(s.Cluster) ||
 		plan.KeyHolders(s.Cluster) != plan.KeyHolders(w.cluster)
 }
 
-func (w *worker) rotateKey(ctx context.Context) error {
+func (w *remoteWorker) rotateKey(ctx context.Context) error {
 	managers, err := w.cfg.Keys.ManagersKeys(w.cluster)
 	if err != nil {
 		return err
@@ -110,7 +110,7 @@ func (w *worker) rotateKey(ctx context.Context) error {
 		return err
 	}
 	creds.Ring, cfg.KeyHolders = creds.Ring.Rotated(), plan.KeyHolders(w.cluster)
-	if cfg.Secret, err = creds.seal(cfg.Name, w.keyring()); err != nil {
+	if cfg.Secret, err = creds.encrypt(cfg.Name, w.keyring()); err != nil {
 		return err
 	}
 	w.emit(api.EventBackup, "future backups are encrypted with a new key")
@@ -118,13 +118,12 @@ func (w *worker) rotateKey(ctx context.Context) error {
 	return err
 }
 
-// loop performs tasks when they are due, one at a time.
-func (w *worker) loop(ctx context.Context, tasks ...state.RemoteTask) error {
+func (w *remoteWorker) runDueTasks(ctx context.Context, tasks ...state.RemoteTask) error {
 	changed, stop := w.cfg.Replica.Watch()
 	defer stop()
 	for ctx.Err() == nil {
 		s, now := w.cfg.Replica.State(), time.Now()
-		next, pause := tasks[0], longestSleep
+		next, pause := tasks[0], maxWorkerSleep
 		for _, task := range tasks {
 			if d, ok := plan.TaskWait(s, s.Remotes.At(w.remote.Name), task, now); ok && d < pause {
 				next, pause = task, d
@@ -133,74 +132,74 @@ func (w *worker) loop(ctx context.Context, tasks ...state.RemoteTask) error {
 		if pause > 0 {
 			wait.Rest(ctx, now)
 			wait.For(ctx, pause, changed)
-		} else if err := w.attempt(ctx, s, next, api.PruneRequest{Damaged: next == state.TaskPruneDamaged}); err != nil {
+		} else if err := w.runAndRecordTask(ctx, s, next, api.PruneRequest{Damaged: next == state.TaskPruneDamaged}); err != nil {
 			return err
 		}
 	}
 	return nil
 }
 
-// attempt performs a task and records its outcome. An error ends the worker.
-func (w *worker) attempt(ctx context.Context, s *state.State, task state.RemoteTask, prune api.PruneRequest) error {
+// runAndRecordTask runs a task and records its outcome in the Raft log. If it returns an error, the worker stops.
+func (w *remoteWorker) runAndRecordTask(ctx context.Context, s *state.State, task state.RemoteTask, prune api.PruneRequest) error {
 	if task != state.TaskBackup {
 		if err := w.upkeep.Acquire(ctx, 1); err != nil {
 			return err
 		}
 		defer w.upkeep.Release(1)
 	}
-	if w.superseded(s) {
-		return errClaimEnded // s must not go out under the old key
+	if w.isOutdated(s) {
+		return errClaimEnded // s must not be uploaded with the old encryption key
 	}
-	out, err := w.perform(ctx, s, task, prune)
-	if err != nil && !errors.Is(err, errIncomplete) { // a wrong listing may be the cause
-		w.recalled.forget()
+	out, err := w.runTask(ctx, s, task, prune)
+	if err != nil && !errors.Is(err, errBackupIncomplete) { // a stale cached listing may be the cause
+		w.cache.invalidate()
 	}
 	switch {
 	case ctx.Err() != nil:
 		return ctx.Err()
 	case errors.Is(err, errTakenOver) || errors.Is(err, errClaimEnded):
 		return err
-	case causeOf(err) == state.CauseMissing && w.remote.Writable(): // no hint to paste: that would fill a bare mount point
+	case failureCauseOf(err) == state.CauseMissing && w.remote.Writable(): // not offered as a ready hint: following it blindly would fill an unmounted mount point
 		err = fmt.Errorf("%w (if you want to write to this remote anyway: %s)", err, health.TakeOverHint(w.remote.Name))
 	}
 	now := time.Now().UTC()
-	record := state.TaskRecord{Index: s.Index, At: now, Summary: out.summary, Failure: failureOf(err, now)}
-	if prune.Plan != nil { // it answers no request of the log
+	record := state.TaskRecord{Index: s.Index, At: now, Summary: out.summary, Failure: toRemoteFailure(err, now)}
+	if prune.Plan != nil { // a prune with a plan was not requested through the Raft log, so it completes no request
 		record.Index = w.cfg.Replica.State().Remotes.At(w.remote.Name).Tasks[task].Index
 	}
-	return w.record(ctx, task, record, out)
+	return w.recordTask(ctx, task, record, out)
 }
 
-func (w *worker) perform(ctx context.Context, s *state.State, task state.RemoteTask, prune api.PruneRequest) (outcome, error) {
-	r, err := w.open(ctx)
+func (w *remoteWorker) runTask(ctx context.Context, s *state.State, task state.RemoteTask, prune api.PruneRequest) (taskOutcome, error) {
+	r, err := w.openReader(ctx)
 	if err == nil && w.remote.Writable() {
-		ctx = thrifty(ctx, r)
-		err = w.prepare(ctx, r, task)
+		ctx = withListingCache(ctx, r)
+		err = w.prepareTask(ctx, r, task)
 	}
 	switch {
 	case err != nil:
-		return outcome{}, err
+		return taskOutcome{}, err
 	case task == state.TaskBackup:
 		return w.backUp(ctx, r, s)
 	case task.Writes():
 		return w.prune(ctx, r, prune)
 	}
-	return w.check(ctx, r, task == state.TaskReadData)
+	return w.checkForDamage(ctx, r, task == state.TaskReadData)
 }
 
-// prepare gives a prune or a check one new listing for all its steps.
-func (w *worker) prepare(ctx context.Context, r *Reader, task state.RemoteTask) error {
+// prepareTask checks that this cluster is the remote's writer. For a prune or a check, it also fetches one fresh listing for all steps.
+func (w *remoteWorker) prepareTask(ctx context.Context, r *Reader, task state.RemoteTask) error {
 	if task == state.TaskBackup {
-		return w.presumeOwner(ctx, r)
+		return w.assertOwnerCached(ctx, r)
 	}
 	if err := w.assertOwner(ctx, r); err != nil {
 		return err
 	}
-	_, err := w.recalled.listAll(ctx)
+	_, err := w.cache.listAll(ctx)
 	return err
 }
 
-func (w *worker) open(ctx context.Context) (*Reader, error) {
+func (w *remoteWorker) openReader(ctx context.Context) (*Reader, error) {
 	w.opening.Lock()
 	defer w.opening.Unlock()
 	if w.reader != nil {
@@ -210,39 +209,39 @@ func (w *worker) open(ctx context.Context) (*Reader, error) {
 	if err != nil {
 		return nil, err
 	}
-	line := &uplink{roundTrips: w.cfg.RoundTrips}
+	line := &uploadPacer{roundTrips: w.cfg.RoundTrips}
 	r, err := dial(ctx, w.remote.RemoteConfig, managers, remote.Options{Throttle: line.wait, Meter: &w.meter})
 	if err != nil {
 		return nil, err
 	}
 	options := repositoryOptions(w.remote.RemoteConfig)
-	options.Deposits, options.Forget, options.Now = w.deposits, w.recalled.forget, w.now
+	options.Deposits, options.Forget, options.Now = w.depositsToKeep, w.cache.invalidate, w.now
 	options.Depositor = w.cluster.ID
-	w.recalled.Store = &fencedStore{Store: r.store, fence: func(ctx context.Context) error { return w.fence(ctx, r) }}
-	if r.repo, err = repository.Open(ctx, &w.recalled, r.creds.Ring, options); err != nil {
+	w.cache.Store = &fencedStore{Store: r.store, fence: func(ctx context.Context) error { return w.confirmWriteAccess(ctx, r) }}
+	if r.repo, err = repository.Open(ctx, &w.cache, r.creds.Ring, options); err != nil {
 		return nil, errors.Join(err, r.Close())
 	}
 	w.reader = r
 	return r, nil
 }
 
-func (w *worker) close() {
+func (w *remoteWorker) close() {
 	w.opening.Lock()
 	defer w.opening.Unlock()
 	if w.reader != nil {
-		_ = w.reader.Close() // nothing is buffered
+		_ = w.reader.Close() // nothing is buffered, so the error does not matter
 	}
 }
 
-// thrifty returns a context in which the remote is not listed again and again. To list a directory costs nothing.
-func thrifty(ctx context.Context, r *Reader) context.Context {
+// withListingCache returns a context in which the remote's listing is cached. A directory is not cached, because listing it costs nothing.
+func withListingCache(ctx context.Context, r *Reader) context.Context {
 	if r.url.Scheme == remote.Directory {
 		return ctx
 	}
-	return recalling(ctx)
+	return withCaching(ctx)
 }
 
-func (w *worker) record(ctx context.Context, task state.RemoteTask, record state.TaskRecord, out outcome) error {
+func (w *remoteWorker) recordTask(ctx context.Context, task state.RemoteTask, record state.TaskRecord, out taskOutcome) error {
 	w.recording.Lock()
 	defer w.recording.Unlock()
 	name := w.remote.Name
@@ -265,14 +264,14 @@ func (w *worker) record(ctx context.Context, task state.RemoteTask, record state
 	if _, err := w.propose(ctx, cmds...); err != nil {
 		return err
 	}
-	w.tellChange(before.Tasks[task].Failure, record.Failure, "the "+string(task)+" failed", "the "+string(task)+" works again")
-	w.tellChange(before.Damage, c.Damage, "the stored backups are damaged", "the stored backups are intact again")
+	w.emitIfFailureChanged(before.Tasks[task].Failure, record.Failure, "the "+string(task)+" failed", "the "+string(task)+" works again")
+	w.emitIfFailureChanged(before.Damage, c.Damage, "the stored backups are damaged", "the stored backups are intact again")
 	return nil
 }
 
-// recordCopies stores the copies that do not fit into one entry, and returns c with the rest.
+// recordCopies commits the offsite copies in batches that fit a Raft log entry. It returns c with the last batch, for the caller to commit.
 func (m *Manager) recordCopies(ctx context.Context, c state.RecordTask, copies map[string]state.OffsiteCopy) (state.RecordTask, error) {
-	for components := range slices.Chunk(state.SortedKeys(copies), copiesPerEntry) {
+	for components := range slices.Chunk(state.SortedKeys(copies), maxCopiesPerLogEntry) {
 		if c.Copies != nil {
 			if _, err := m.propose(ctx, c); err != nil {
 				return c, err
@@ -286,8 +285,8 @@ func (m *Manager) recordCopies(ctx context.Context, c state.RecordTask, copies m
 	return c, nil
 }
 
-// tellChange emits no event for what goes on as before: there may be a backup every minute.
-func (w *worker) tellChange(before, now state.RemoteFailure, bad, good string) {
+// emitIfFailureChanged emits an event only when a failure starts, ends or changes its cause, because a backup may run every minute.
+func (w *remoteWorker) emitIfFailureChanged(before, now state.RemoteFailure, bad, good string) {
 	switch now.Cause {
 	case before.Cause:
 	case "":
@@ -297,6 +296,6 @@ func (w *worker) tellChange(before, now state.RemoteFailure, bad, good string) {
 	}
 }
 
-func (w *worker) emit(kind, format string, args ...any) {
+func (w *remoteWorker) emit(kind, format string, args ...any) {
 	w.cfg.Emit(api.Event{Kind: kind, Message: "remote " + w.remote.Name + ": " + fmt.Sprintf(format, args...)})
 }

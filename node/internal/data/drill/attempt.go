@@ -16,41 +16,40 @@ import (
 	"github.com/isonomia-mesh/isonomia/node/internal/data/backup"
 )
 
-// errIncomplete is wrapped by the error for a backup that lacks what the service needs.
-var errIncomplete = errors.New("the backup is incomplete")
+// errIncompleteBackup is wrapped by the errors for a backup that lacks a package, key or secret that the service needs.
+var errIncompleteBackup = errors.New("the backup is incomplete")
 
-// attempt is one drill on the leader.
-type attempt struct {
+type drillRun struct {
 	*Service
 	request
 	began time.Time
 
-	reader  *backup.Reader
-	backup  string          // its name
-	then    *state.State    // of the backup
-	opening time.Duration   // until all that was read
-	whole   bool            // all nodes know Order.Whole
-	scope   plan.DrillScope // on a node that lacks nothing
-	members map[string]Member
-	memory  map[string]int64 // see Config.MemoryUse
+	reader       *backup.Reader
+	backup       string          // name of the backup being tested
+	backupState  *state.State    // the cluster State stored in the backup
+	openDuration time.Duration   // time taken to open the remote and read the backup's State
+	whole        bool            // all nodes are new enough to understand Order.Whole
+	scope        plan.DrillScope // the services that the drill would run on a node with unlimited resources
+	members      map[string]Member
+	memory       map[string]int64 // see Config.MemoryUse
 
 	outcome  plan.DrillOutcome
-	report   Report // from which the outcome is
-	ranOn    string // name of the node
-	onlyRead bool   // see Order.AsStream
+	report   Report // the node's report on which outcome is based
+	ranOn    string // name of the node that ran the drill
+	onlyRead bool   // the files were only read, not restored; see Order.AsStream
 	notes    []string
 }
 
-func (a *attempt) recordBegun(ctx context.Context) error {
-	return a.record(ctx, a.subject.CustodyKey(), func(record *state.Drills) { record.Begun = a.begun })
+func (a *drillRun) recordDrillStart(ctx context.Context) error {
+	return a.updateDrillRecord(ctx, a.subject.CustodyKey(), func(record *state.Drills) { record.Begun = a.begun })
 }
 
-// run sets the outcome.
-func (a *attempt) run(ctx context.Context) {
-	err := a.open(ctx)
+// run performs the restore drill, and stores the result in a.outcome.
+func (a *drillRun) run(ctx context.Context) {
+	err := a.openRemote(ctx)
 	if err == nil {
 		defer a.reader.Close()
-		err = a.read(ctx)
+		err = a.chooseBackup(ctx)
 	}
 	if err == nil {
 		err = a.tryNodes(ctx)
@@ -60,13 +59,13 @@ func (a *attempt) run(ctx context.Context) {
 	}
 	a.outcome.Verdict = state.DrillUntried
 	a.outcome.Reason = err.Error()
-	if isDamage(err) || errors.Is(err, errIncomplete) {
+	if isDamage(err) || errors.Is(err, errIncompleteBackup) {
 		a.outcome.Verdict = state.DrillFailed
 	}
-	// Reading all of a remote is costly, so it is not repeated for damage that stays.
+	// Reading a whole remote is expensive, so request that check only if the remote is not already known to be damaged.
 	if isDamage(err) && a.cfg.Replica.State().Remotes.At(a.begun.Remote).Damage.Cause == "" {
 		if a.propose(ctx, state.RequestTask{Name: a.begun.Remote, Task: state.TaskReadData}) == nil {
-			a.notef("remote %s is being checked, and repaired as far as the cluster still has the data", a.begun.Remote)
+			a.addNote("remote %s is being checked, and repaired as far as the cluster still has the data", a.begun.Remote)
 		}
 	}
 }
@@ -75,11 +74,11 @@ func isDamage(err error) bool {
 	return errors.Is(err, repository.ErrDamaged) || errors.Is(err, remote.ErrNotFound)
 }
 
-func (a *attempt) notef(format string, args ...any) {
+func (a *drillRun) addNote(format string, args ...any) {
 	a.notes = append(a.notes, fmt.Sprintf(format, args...))
 }
 
-func (a *attempt) open(ctx context.Context) error {
+func (a *drillRun) openRemote(ctx context.Context) error {
 	s := a.cfg.Replica.State()
 	subject, deployed := plan.DrillSubject(s, a.subject.System, a.subject.Service)
 	switch {
@@ -91,7 +90,7 @@ func (a *attempt) open(ctx context.Context) error {
 		return fmt.Errorf("a service of type %s cannot be isolated from production for a restore drill", subject.Spec.Type)
 	}
 	a.subject = subject
-	a.tell(api.DrillEvent{Step: "reading remote " + a.begun.Remote})
+	a.sendProgress(api.DrillEvent{Step: "reading remote " + a.begun.Remote})
 	managers, err := a.cfg.ManagersKeys(s.Cluster)
 	if err == nil {
 		a.reader, err = backup.Open(ctx, s.Remotes.At(a.begun.Remote).RemoteConfig, managers)
@@ -99,8 +98,8 @@ func (a *attempt) open(ctx context.Context) error {
 	return err
 }
 
-// read chooses a backup, and takes the members from it.
-func (a *attempt) read(ctx context.Context) error {
+// chooseBackup finds a backup that contains the service, and loads the services to restore from it.
+func (a *drillRun) chooseBackup(ctx context.Context) error {
 	s, component := a.cfg.Replica.State(), a.subject.CustodyKey()
 	refs, err := a.reader.Backups(ctx)
 	if err != nil && !errors.Is(err, repository.ErrEmpty) {
@@ -127,14 +126,14 @@ func (a *attempt) read(ctx context.Context) error {
 			continue
 		}
 		a.begun.Backup = ref.ID
-		if err = a.recordBegun(ctx); err == nil {
-			a.then, err = a.reader.State(ctx, b)
+		if err = a.recordDrillStart(ctx); err == nil {
+			a.backupState, err = a.reader.State(ctx, b)
 		}
 		if err != nil {
 			return err
 		}
-		if r, deployed := plan.DrillSubject(a.then, a.subject.System, a.subject.Service); deployed && r.CustodyKey() == component {
-			return a.compose(b, r)
+		if r, deployed := plan.DrillSubject(a.backupState, a.subject.System, a.subject.Service); deployed && r.CustodyKey() == component {
+			return a.collectMembers(b, r)
 		}
 	}
 	a.backup = ""

@@ -13,67 +13,67 @@ import (
 	"github.com/isonomia-mesh/isonomia/node/secrets"
 )
 
-// A node has baseTimeout for a drill, and a second more for each slowestRate bytes, up to maxTimeout.
+// A drill's timeout is baseTimeout plus one second per minBytesPerSecond bytes of data, and at most maxTimeout.
 const (
-	baseTimeout = time.Hour
-	maxTimeout  = 24 * time.Hour
-	slowestRate = 1 << 20
+	baseTimeout       = time.Hour
+	maxTimeout        = 24 * time.Hour
+	minBytesPerSecond = 1 << 20
 )
 
-// NewOrder returns an order without members for services of a system.
+// NewOrder returns an empty drill order for a system. Add puts the system's services into it.
 func NewOrder(s *state.State, system string) Order {
 	c := s.Cluster
 	o := Order{ID: rand.Text(), Version: s.Version, Cluster: state.Cluster{ID: c.ID, StoreKey: c.StoreKey, ServerSQL: c.ServerSQL}, Timeout: baseTimeout}
 	o.Names = slices.DeleteFunc(routing.Build(s, routing.Local{}, routing.Table{}).Names, func(n routing.Name) bool {
-		return n.Node != "" && n.System != system // the order stays small
+		return n.Node != "" && n.System != system // leave out other systems' per-node names, to keep the order small
 	})
 	return o
 }
 
-// Add appends a member, and the time that its data take.
+// Add appends a service to the order, and extends the timeout by the time needed to restore its data.
 func (o *Order) Add(m Member) {
 	o.Members = append(o.Members, m)
-	o.Timeout = min(o.Timeout+time.Duration(m.Snapshot.Size/slowestRate)*time.Second, maxTimeout)
+	o.Timeout = min(o.Timeout+time.Duration(m.Snapshot.Size/minBytesPerSecond)*time.Second, maxTimeout)
 }
 
-// NewMember returns an instance as a member without data and secrets.
+// NewMember describes a service instance for a drill order. The caller adds its snapshot and secrets.
 func NewMember(s *state.State, r state.InstanceSpec) Member {
-	m := Member{Spec: r, Places: []Place{placeOf(s, r)}}
+	m := Member{Spec: r, Places: []Place{productionAddresses(s, r)}}
 	for _, other := range s.ServiceInstances(r.System, r.Service) {
 		if other.Node != r.Node && !other.Obsolete && other.Index == 0 {
-			m.Places = append(m.Places, placeOf(s, other.InstanceSpec))
+			m.Places = append(m.Places, productionAddresses(s, other.InstanceSpec))
 		}
 	}
 	return m
 }
 
-// compose finds the members of the subject's application as it was at the time of a backup.
-func (a *attempt) compose(b backup.Backup, subject state.InstanceSpec) error {
+// collectMembers finds the services that made up the tested service's application when the backup was made.
+func (a *drillRun) collectMembers(b backup.Backup, subject state.InstanceSpec) error {
 	var services []string
 	if a.whole = a.cfg.Replica.State().Version >= state.ApplicationVersion; a.whole {
-		services = plan.ApplicationOf(a.then, subject.System, subject.Service)
+		services = plan.ApplicationOf(a.backupState, subject.System, subject.Service)
 	}
-	a.scope = plan.ScopeOfDrill(a.then, subject, services)
+	a.scope = plan.ScopeOfDrill(a.backupState, subject, services)
 	a.members = map[string]Member{}
 	incomplete := map[string]string{}
 	for _, r := range a.scope.Members() {
-		m, err := a.member(b, r)
+		m, err := a.memberFromBackup(b, r)
 		switch {
 		case err != nil && a.scope.IsOwn(r.Service):
-			return fmt.Errorf("%w: %w", errIncomplete, err)
+			return fmt.Errorf("%w: %w", errIncompleteBackup, err)
 		case err != nil:
-			incomplete[r.Service] = fmt.Sprintf("%v: %v", errIncomplete, err)
+			incomplete[r.Service] = fmt.Sprintf("%v: %v", errIncompleteBackup, err)
 		case r.Managed && !m.Carried && m.Snapshot.ID == "":
 			a.scope.LeftOut[r.Service] = "the backup has no data for this service, so it started empty"
 		}
 		a.members[r.Service] = m
 	}
 	a.scope = a.scope.Without(incomplete)
-	return a.chooseMoment(b)
+	return a.chooseSnapshotGroup(b)
 }
 
-func (a *attempt) orderFor(scope plan.DrillScope) Order {
-	o := NewOrder(a.then, a.subject.System)
+func (a *drillRun) orderFor(scope plan.DrillScope) Order {
+	o := NewOrder(a.backupState, a.subject.System)
 	o.Whole = a.whole
 	members := scope.Members()
 	for i, r := range members {
@@ -90,25 +90,26 @@ func (a *attempt) orderFor(scope plan.DrillScope) Order {
 	return o
 }
 
-// verifyFor returns today's command, unless the backup has another package: that may lack the program, or its tables.
-func (a *attempt) verifyFor(r state.InstanceSpec) state.Argv {
+// verifyCommandFor returns the service's current verify command. If the backup has a different package, it returns the command from the backup,
+// because the old package may lack the program or the tables that the current command needs.
+func (a *drillRun) verifyCommandFor(r state.InstanceSpec) state.Argv {
 	s := a.cfg.Replica.State()
 	now := s.Policy(r.System, r.Service).Verify
-	then := a.then.Policy(r.System, r.Service).Verify
+	then := a.backupState.Policy(r.System, r.Service).Verify
 	if today, _ := plan.DrillSubject(s, r.System, r.Service); now == then || now == "" || r.Spec.Package == today.Spec.Package {
 		return now
 	}
-	a.notef("the backup has an earlier package of %s, so the current verify command did not run", r.Service)
+	a.addNote("the backup has an earlier package of %s, so the current verify command did not run", r.Service)
 	return then
 }
 
-func (a *attempt) member(b backup.Backup, r state.InstanceSpec) (m Member, err error) {
-	m = NewMember(a.then, r)
+func (a *drillRun) memberFromBackup(b backup.Backup, r state.InstanceSpec) (m Member, err error) {
+	m = NewMember(a.backupState, r)
 	m.After = append(a.scope.Prerequisites(r.Service), r.Guest)
-	m.Visits = a.then.Systems.At(r.System).Visits(r.Service)
+	m.Visits = a.backupState.Systems.At(r.System).Visits(r.Service)
 	isTested := r.Managed && a.scope.Verifier(r.Service) != ""
 	if isTested {
-		m.Verify = a.verifyFor(r).Words()
+		m.Verify = a.verifyCommandFor(r).Words()
 	}
 	if slices.ContainsFunc(r.Spec.Packages(), func(tree string) bool { return !slices.Contains(b.Packages, tree) }) {
 		return m, fmt.Errorf("the backup is missing a package of %s", r.Service)
@@ -118,23 +119,23 @@ func (a *attempt) member(b backup.Backup, r state.InstanceSpec) (m Member, err e
 	case len(b.SnapshotsOf(r.Carrier)) > 0:
 		m.Carried = true
 	case len(snaps) > 0:
-		m.Snapshot = snapshotFor(snaps, isTested)
-		if m.Keys = a.reader.SnapshotKeys(a.then, r.CustodyKey()); m.Snapshot.Encrypted && len(m.Keys) == 0 {
+		m.Snapshot = chooseSnapshot(snaps, isTested)
+		if m.Keys = a.reader.SnapshotKeys(a.backupState, r.CustodyKey()); m.Snapshot.Encrypted && len(m.Keys) == 0 {
 			return m, fmt.Errorf("the backup is missing the encryption key for the snapshots of %s", r.Service)
 		}
 	}
-	m.Secrets, err = secrets.ValuesOf(a.then, a.reader.ManagersKeys, r)
+	m.Secrets, err = secrets.ValuesOf(a.backupState, a.reader.ManagersKeys, r)
 	return m, err
 }
 
-// snapshotFor chooses among a state's snapshots, the newest first. Like a recovery, it passes over imports that nobody
-// has restored. Only a store that is tested gets a bad one, so that the drill fails.
-func snapshotFor(snaps []state.Snapshot, isTested bool) state.Snapshot {
+// chooseSnapshot picks the snapshot to restore from a list sorted newest first. Like a real recovery, it skips imports that were never restored. It
+// picks a snapshot known to be bad only for a service whose data is tested, so that the drill fails.
+func chooseSnapshot(snaps []state.Snapshot, isTested bool) state.Snapshot {
 	i := slices.IndexFunc(snaps, func(x state.Snapshot) bool { return x.Kind().ServesTakeOver() && (isTested || !x.Bad()) })
 	return snaps[max(i, 0)]
 }
 
-func placeOf(s *state.State, r state.InstanceSpec) Place {
+func productionAddresses(s *state.State, r state.InstanceSpec) Place {
 	n := s.Nodes.At(r.Node)
 	return Place{Node: n.Name, DataDir: n.Attributes[state.DataAttribute], Ports: r.Spec.Ports, Hosts: slices.Compact([]string{r.Spec.Host, s.ListenHost(r.Node), n.Host})}
 }

@@ -10,7 +10,7 @@ import (
 func TestDrillSkipsImports(t *testing.T) {
 	t.Parallel()
 	snaps := []state.Snapshot{{ID: "imported"}, {ID: "bad", Of: 1, Verification: state.Verification{Verdict: state.VerdictBad}}, {ID: "good", Of: 1}, {ID: "old", Of: 1}}
-	if subject, dependency := snapshotFor(snaps, true).ID, snapshotFor(snaps, false).ID; subject != "bad" || dependency != "good" {
+	if subject, dependency := chooseSnapshot(snaps, true).ID, chooseSnapshot(snaps, false).ID; subject != "bad" || dependency != "good" {
 		t.Errorf("the subject gets %s, a dependency %s", subject, dependency)
 	}
 }
@@ -28,8 +28,8 @@ func TestDrillTakesOneMoment(t *testing.T) {
 		{state.Snapshot{Generation: 2, Of: 2}, false},
 		{state.Snapshot{Generation: 2, Of: 1, Verification: state.Verification{Verdict: state.VerdictBad}}, false},
 	} {
-		chosen := state.OfOneMoment([]state.Candidates{new(attempt).candidatesOf(test.newest, []state.Snapshot{test.newest, rows}), {files}})
-		if areOfOneCut(chosen) != test.goesBack {
+		chosen := state.OfOneMoment([]state.Candidates{new(drillRun).snapshotCandidates(test.newest, []state.Snapshot{test.newest, rows}), {files}})
+		if areInOneSnapshotGroup(chosen) != test.goesBack {
 			t.Errorf("%+v: snapshot %d", test.newest, chosen[0].Generation)
 		}
 	}

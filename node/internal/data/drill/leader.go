@@ -23,43 +23,43 @@ import (
 )
 
 const (
-	// maxAttempts bounds the repetitions of a drill that may be what kills its leaders.
-	maxAttempts = 3
-	lookPause   = time.Second // between two looks at a State that keeps changing
-	maxEvents   = 64          // that wait for a slow client
+	// maxAttempts limits how often an interrupted drill is repeated, because the drill itself may be what crashes the leader.
+	maxAttempts       = 3
+	pollInterval      = time.Second // minimum time between two checks for due drills
+	maxBufferedEvents = 64          // progress events buffered for a slow client
 )
 
-// Config is what a Service needs.
+// Config holds the dependencies of a Service.
 type Config struct {
-	Node         string // id
+	Node         string // this node's id
 	Replica      *raftfsm.Node
 	Peers        *peer.Client
 	Store        *snapshotstore.Store
 	ManagersKeys func(state.Cluster) ([][]byte, error)
 	Run          Runner
-	MemoryUse    func(ctx context.Context, system string) map[string]int64 // bytes in production, by service
+	MemoryUse    func(ctx context.Context, system string) map[string]int64 // bytes of memory that each service uses in production
 	Emit         func(api.Event)
 	Log          *slog.Logger
 }
 
-// Service runs one drill at a time while this node leads, and the leader's orders otherwise.
+// Service coordinates restore drills, one at a time, while this node is the leader. On any node, it also runs the drills that the leader orders.
 type Service struct {
-	cfg       Config
-	requests  chan request
-	lent      atomic.Pointer[loan]
-	recording sync.Mutex // held from reading a record until its successor is applied
+	cfg         Config
+	requests    chan request
+	activeGrant atomic.Pointer[readGrant]
+	recording   sync.Mutex // held from reading a drill record until the updated record is applied
 }
 
-// request is a drill to run.
+// request describes a restore drill that is waiting to run.
 type request struct {
 	subject state.InstanceSpec
 	begun   state.BegunDrill
-	node    string              // id; "": any
-	steps   chan api.DrillEvent // nil if nobody waits
-	last    chan api.DrillEvent // capacity 1
+	node    string              // id of the node that must run the drill; empty for any node
+	steps   chan api.DrillEvent // receives progress events; nil if no client is waiting
+	last    chan api.DrillEvent // receives the final event; capacity 1
 }
 
-func (r request) tell(ev api.DrillEvent) {
+func (r request) sendProgress(ev api.DrillEvent) {
 	select {
 	case r.steps <- ev:
 	default:
@@ -69,37 +69,37 @@ func (r request) tell(ev api.DrillEvent) {
 // New returns a Service.
 func New(cfg Config) *Service { return &Service{cfg: cfg, requests: make(chan request)} }
 
-// Lead runs the drills that are asked for, were interrupted or are due, until ctx ends.
+// Lead runs requested, interrupted and scheduled restore drills until ctx ends. Only the leader calls it.
 func (d *Service) Lead(ctx context.Context, _ uint64) {
 	changed, stop := d.cfg.Replica.Watch()
 	defer stop()
-	look, wake := time.NewTimer(lookPause), changed
+	look, wake := time.NewTimer(pollInterval), changed
 	defer look.Stop()
 	for {
 		select {
 		case <-ctx.Done():
 			return
 		case req := <-d.requests:
-			req.last <- d.conduct(ctx, req)
-			look.Reset(lookPause)
+			req.last <- d.runAndRecord(ctx, req)
+			look.Reset(pollInterval)
 		case <-wake:
 			wake = nil
-			look.Reset(lookPause)
+			look.Reset(pollInterval)
 		case <-look.C:
 			wake = changed
-			req, due, ok := next(d.cfg.Replica.State(), time.Now())
+			req, due, ok := nextDrill(d.cfg.Replica.State(), time.Now())
 			if ok && !due.After(time.Now()) {
-				d.conduct(ctx, req)
+				d.runAndRecord(ctx, req)
 			}
 			if ok {
-				look.Reset(max(time.Until(due), lookPause))
+				look.Reset(max(time.Until(due), pollInterval))
 			}
 		}
 	}
 }
 
-// next returns a drill that was interrupted, or else the next one of the schedule.
-func next(s *state.State, now time.Time) (_ request, due time.Time, ok bool) {
+// nextDrill returns a drill that was interrupted, or else the next scheduled drill.
+func nextDrill(s *state.State, now time.Time) (_ request, due time.Time, ok bool) {
 	for component, record := range s.Drills.All() {
 		if record.Begun.Attempts > 0 && s.Custody.Has(component) {
 			var r state.InstanceSpec
@@ -111,9 +111,9 @@ func next(s *state.State, now time.Time) (_ request, due time.Time, ok bool) {
 	return request{subject: scheduled.Subject, begun: state.BegunDrill{Remote: scheduled.Remote}}, scheduled.Due, ok
 }
 
-// Drill runs a drill on the leader, and tells its steps and its result. Once begun, it outlasts ctx.
+// Drill runs a restore drill on the leader, and passes its progress and result to tell. Once started, the drill continues even if ctx ends.
 func (d *Service) Drill(ctx context.Context, asked api.DrillRequest, tell func(api.DrillEvent)) error {
-	req, err := requestFor(d.cfg.Replica.State(), asked)
+	req, err := newDrillRequest(d.cfg.Replica.State(), asked)
 	if err != nil {
 		return err
 	}
@@ -130,7 +130,7 @@ func (d *Service) Drill(ctx context.Context, asked api.DrillRequest, tell func(a
 			}
 			tell(ev)
 			return nil
-		case <-time.After(lookPause):
+		case <-time.After(pollInterval):
 			if queue != nil && !d.cfg.Replica.IsLeader() {
 				return peer.ErrNoLeader
 			} else if queue != nil {
@@ -141,7 +141,7 @@ func (d *Service) Drill(ctx context.Context, asked api.DrillRequest, tell func(a
 	return ctx.Err()
 }
 
-func subjectOf(s *state.State, asked api.DrillRequest) (state.InstanceSpec, error) {
+func findServiceToDrill(s *state.State, asked api.DrillRequest) (state.InstanceSpec, error) {
 	r, ok := plan.DrillSubject(s, asked.System, asked.Service)
 	if !ok && asked.Service == state.MirrorService {
 		return r, &api.Error{Code: api.CodeUsage, Message: asked.Service + " is only a disk, and has no backups of its own", Hint: "Run the drill for a service whose data is on that disk; isonomia backup status lists the services."}
@@ -155,9 +155,9 @@ func subjectOf(s *state.State, asked api.DrillRequest) (state.InstanceSpec, erro
 	return r, nil
 }
 
-func requestFor(s *state.State, asked api.DrillRequest) (request, error) {
-	subject, err := subjectOf(s, asked)
-	remotes := byNeed(s, subject.CustodyKey())
+func newDrillRequest(s *state.State, asked api.DrillRequest) (request, error) {
+	subject, err := findServiceToDrill(s, asked)
+	remotes := remotesByDrillPriority(s, subject.CustodyKey())
 	node, known := s.NodeByName(asked.Node)
 	switch {
 	case err != nil:
@@ -170,13 +170,14 @@ func requestFor(s *state.State, asked api.DrillRequest) (request, error) {
 		err = &api.Error{Code: api.CodeNotFound, Message: fmt.Sprintf("there is no node %q", asked.Node), Hint: "See isonomia members."}
 	default:
 		return request{subject: subject, node: node.ID, begun: state.BegunDrill{Remote: cmp.Or(asked.Remote, remotes[0]), Random: asked.Random},
-			steps: make(chan api.DrillEvent, maxEvents), last: make(chan api.DrillEvent, 1)}, nil
+			steps: make(chan api.DrillEvent, maxBufferedEvents), last: make(chan api.DrillEvent, 1)}, nil
 	}
 	return request{}, err
 }
 
-// byNeed returns the remotes: first those with a copy whose last drill did not pass, then by the age of that drill.
-func byNeed(s *state.State, component string) []string {
+// remotesByDrillPriority sorts the backup remotes by how urgently a service needs a drill from them. Remotes that have its data but have not passed
+// their last drill come first; ties go to the oldest last drill.
+func remotesByDrillPriority(s *state.State, component string) []string {
 	drills := s.Drills.At(component).Remotes
 	rank := func(name string) int {
 		copied := s.Offsite.Has(state.OffsiteKey(name, plan.BackedUpIn(s, component)))
@@ -187,15 +188,15 @@ func byNeed(s *state.State, component string) []string {
 	})
 }
 
-// Accept ends the problem of shrunk data. Only the leader can.
+// Accept confirms that a service's data has shrunk on purpose, which clears the reported problem. It works only on the leader.
 func (d *Service) Accept(ctx context.Context, asked api.DrillRequest) (api.AcceptedShrink, error) {
 	out := api.AcceptedShrink{System: asked.System, Service: asked.Service}
-	r, err := subjectOf(d.cfg.Replica.State(), asked)
+	r, err := findServiceToDrill(d.cfg.Replica.State(), asked)
 	if err != nil {
 		return out, err
 	}
 	var refusal error
-	err = d.record(ctx, r.CustodyKey(), func(record *state.Drills) {
+	err = d.updateDrillRecord(ctx, r.CustodyKey(), func(record *state.Drills) {
 		if table := cmp.Or(asked.Exempt, asked.Watch); table != "" {
 			*record, refusal = plan.Exempt(*record, table, asked.Exempt != "")
 		} else if out.Shrink = plan.Shrink(*record); out.Shrink != "" {
@@ -209,18 +210,18 @@ func (d *Service) Accept(ctx context.Context, asked api.DrillRequest) (api.Accep
 	return out, err
 }
 
-// conduct runs a drill between two entries of the log, and returns its last event.
-func (d *Service) conduct(ctx context.Context, req request) api.DrillEvent {
+// runAndRecord records the start of a drill in the Raft log, runs the drill, records its result, and returns the final event.
+func (d *Service) runAndRecord(ctx context.Context, req request) api.DrillEvent {
 	req.begun.At, req.begun.Attempts = time.Now().UTC(), req.begun.Attempts+1
-	a := &attempt{Service: d, request: req, began: time.Now()}
-	err := a.recordBegun(ctx)
+	a := &drillRun{Service: d, request: req, began: time.Now()}
+	err := a.recordDrillStart(ctx)
 	if err == nil {
 		a.run(ctx)
 		err = ctx.Err()
 	}
 	var results []api.Drill
 	if err == nil {
-		results, err = a.conclude(ctx)
+		results, err = a.recordResults(ctx)
 	}
 	if err != nil {
 		d.cfg.Log.Warn("recording the result of a restore drill failed", "service", req.subject.Service, "err", err)
@@ -239,7 +240,7 @@ func (d *Service) conduct(ctx context.Context, req request) api.DrillEvent {
 	return api.DrillEvent{Result: &results[0]}
 }
 
-func (d *Service) record(ctx context.Context, component string, change func(*state.Drills)) error {
+func (d *Service) updateDrillRecord(ctx context.Context, component string, change func(*state.Drills)) error {
 	d.recording.Lock()
 	defer d.recording.Unlock()
 	s := d.cfg.Replica.State()
@@ -259,11 +260,11 @@ func (d *Service) propose(ctx context.Context, c state.Command) error {
 	return cmp.Or(res[0].Err(), err)
 }
 
-// whileUp returns a context that ends when a node is marked down.
-func (d *Service) whileUp(ctx context.Context, node string) (context.Context, context.CancelFunc) {
+// contextWhileNodeUp returns a context that is cancelled when the node is marked down or leaves the cluster.
+func (d *Service) contextWhileNodeUp(ctx context.Context, node string) (context.Context, context.CancelFunc) {
 	ctx, cancel := context.WithCancelCause(ctx)
 	go func() {
-		for ; ctx.Err() == nil; wait.For(ctx, lookPause) {
+		for ; ctx.Err() == nil; wait.For(ctx, pollInterval) {
 			if s := d.cfg.Replica.State(); s.Nodes.At(node).Down || !s.IsMember(node) {
 				cancel(errors.New("it went down"))
 			}

@@ -16,48 +16,48 @@ import (
 	"github.com/isonomia-mesh/isonomia/snapshotstore"
 )
 
-// packageCopies is how often a drill has a package: in its store, and unpacked.
+// packageCopies is the number of copies of each package that a drill keeps on disk: one in its store, and one unpacked.
 const packageCopies = 2
 
-// surveyTimeout bounds the wait for a node that is half dead.
+// surveyTimeout limits the wait for an unresponsive node to report its free resources.
 const surveyTimeout = 30 * time.Second
 
-// trial is what one node is to drill.
-type trial struct {
-	node     string // id
+// nodePlan names a node, and the services that a drill should try to run on it.
+type nodePlan struct {
+	node     string // node id
 	scope    plan.DrillScope
 	asStream bool
 }
 
-func hasOnlyOwn(scope plan.DrillScope) bool { return len(scope.Members()) == len(scope.Own()) }
+func hasNoExtraServices(scope plan.DrillScope) bool { return len(scope.Members()) == len(scope.Own()) }
 
-// candidates returns the nodes to try, in order.
-func (a *attempt) candidates() ([]string, error) {
+// candidateNodes returns the ids of the nodes on which to try the drill, best first.
+func (a *drillRun) candidateNodes() ([]string, error) {
 	s := a.cfg.Replica.State()
-	if nodes := plan.DrillNodes(s, a.then, a.scope.Own(), a.subject.Node); a.node == "" && len(nodes) > 0 {
+	if nodes := plan.DrillNodes(s, a.backupState, a.scope.Own(), a.subject.Node); a.node == "" && len(nodes) > 0 {
 		return nodes, nil
 	}
 	n := s.Nodes.At(cmp.Or(a.node, a.subject.Node))
-	if why := plan.WhyNoDrill(s, a.then, a.scope.Own(), n); why != "" {
+	if why := plan.WhyNoDrill(s, a.backupState, a.scope.Own(), n); why != "" {
 		return nil, fmt.Errorf("on %s: %s", n.Name, why)
 	}
 	return []string{n.ID}, nil
 }
 
-// fit asks a node how much of the application it can take.
-func (a *attempt) fit(ctx context.Context, node string) trial {
+// planForNode asks a node for its free resources, and selects the services of the application that fit there.
+func (a *drillRun) planForNode(ctx context.Context, node string) nodePlan {
 	s := a.cfg.Replica.State()
 	name := s.NodeName(node)
 	scope := a.scope.AllowedOn(s, s.Nodes.At(node))
-	if hasOnlyOwn(scope) {
-		return trial{node: node, scope: scope}
+	if hasNoExtraServices(scope) {
+		return nodePlan{node: node, scope: scope}
 	}
 	order := a.orderFor(scope)
 	order.Survey = true
 	order.Timeout = surveyTimeout
 	report, err := a.runOn(ctx, node, order, func(Message) {})
 	if err != nil || report.Verdict != state.DrillPassed {
-		return trial{node: node, scope: scope.OnlyOwn(state.BriefReason("on " + name + ": " + report.Reason))}
+		return nodePlan{node: node, scope: scope.OnlyOwn(state.BriefReason("on " + name + ": " + report.Reason))}
 	}
 	for service, why := range report.Refused {
 		report.Refused[service] = state.BriefReason("on " + name + ": " + why)
@@ -65,15 +65,15 @@ func (a *attempt) fit(ctx context.Context, node string) trial {
 	room := report.Room
 	room.Node = name
 	room.Used = a.memory
-	room.Packages = a.roomForPackages(order)
-	return trial{node: node, scope: scope.Without(report.Refused).Within(room)}
+	room.Packages = a.packageDiskSpace(order)
+	return nodePlan{node: node, scope: scope.Without(report.Refused).Within(room)}
 }
 
-// roomForPackages knows those that the cluster still has.
-func (a *attempt) roomForPackages(o Order) map[string]int64 {
+// packageDiskSpace returns the disk space that each of the order's packages needs. It omits packages that the cluster no longer has.
+func (a *drillRun) packageDiskSpace(o Order) map[string]int64 {
 	room := map[string]int64{}
 	for _, tree := range o.Packages() {
-		root, _ := snapshotstore.ParseID(tree) // the fetch reports a bad one
+		root, _ := snapshotstore.ParseID(tree) // an invalid id is reported when the package is fetched
 		if info, err := a.cfg.Store.Info(root); err == nil {
 			room[tree] = packageCopies * int64(info.Bytes)
 		}
@@ -81,89 +81,89 @@ func (a *attempt) roomForPackages(o Order) map[string]int64 {
 	return room
 }
 
-// tryNodes drills until there is a verdict: as much as any node can take, else the subject's own part, else only its files.
-// The error is one of the remote.
-func (a *attempt) tryNodes(ctx context.Context) error {
-	nodes, err := a.candidates()
+// tryNodes runs the drill until it passes or fails. It first tries as much of the application as a node can run, then only the tested service's own
+// part, and finally only reads that service's files. It returns an error only if reading the backup remote fails.
+func (a *drillRun) tryNodes(ctx context.Context) error {
+	nodes, err := a.candidateNodes()
 	if err != nil {
 		return err
 	}
-	a.opening = time.Since(a.began)
-	if !hasOnlyOwn(a.scope) {
+	a.openDuration = time.Since(a.began)
+	if !hasNoExtraServices(a.scope) {
 		a.memory = a.cfg.MemoryUse(ctx, a.subject.System)
 	}
-	var queue []trial
+	var queue []nodePlan
 	for _, node := range nodes {
-		queue = append(queue, a.fit(ctx, node))
+		queue = append(queue, a.planForNode(ctx, node))
 	}
-	slices.SortStableFunc(queue, func(x, y trial) int { return len(y.scope.Members()) - len(x.scope.Members()) })
-	var streams []trial
+	slices.SortStableFunc(queue, func(x, y nodePlan) int { return len(y.scope.Members()) - len(x.scope.Members()) })
+	var streams []nodePlan
 	for ; len(queue) > 0 && ctx.Err() == nil; queue = queue[1:] {
 		t := queue[0]
-		report, err := a.try(ctx, t)
+		report, err := a.tryOnNode(ctx, t)
 		switch {
 		case err != nil || a.outcome.Verdict == state.DrillPassed:
 			return err
 		case a.outcome.Verdict == state.DrillFailed:
-			return a.repeatAtHome(ctx, t.node)
-		case !wasHindered(t, report): // it lacked a service, so fewer would not help
-		case !hasOnlyOwn(t.scope):
-			queue = append(queue, trial{node: t.node, scope: t.scope.OnlyOwn(state.BriefReason(a.outcome.Reason))})
+			return a.retryOnProductionNode(ctx, t.node)
+		case !wasUnableToRun(t, report): // a needed service was missing, so running fewer services would not help
+		case !hasNoExtraServices(t.scope):
+			queue = append(queue, nodePlan{node: t.node, scope: t.scope.OnlyOwn(state.BriefReason(a.outcome.Reason))})
 		case report.NoRoom && types.HasPlainFiles(a.subject.Spec.Type):
-			streams = append(streams, trial{node: t.node, scope: t.scope, asStream: true})
+			streams = append(streams, nodePlan{node: t.node, scope: t.scope, asStream: true})
 		}
 	}
 	if len(streams) > 0 {
-		_, err = a.try(ctx, streams[len(streams)-1])
+		_, err = a.tryOnNode(ctx, streams[len(streams)-1])
 	}
 	return err
 }
 
-func wasHindered(t trial, r Report) bool {
+func wasUnableToRun(t nodePlan, r Report) bool {
 	return r.Verdict == state.DrillUntried || slices.ContainsFunc(r.Faults, func(f plan.DrillFault) bool {
 		return f.Kind == plan.DrillHindered && t.scope.IsOwn(f.Service)
 	})
 }
 
-// repeatAtHome checks a failure on the node of the service that has failed, because the other one may only lack a library.
-func (a *attempt) repeatAtHome(ctx context.Context, failedOn string) error {
+// retryOnProductionNode repeats a failed drill on the node where the failed service normally runs, because the first node may only lack a library.
+func (a *drillRun) retryOnProductionNode(ctx context.Context, failedOn string) error {
 	s := a.cfg.Replica.State()
 	home := a.subject.Node
 	if culprit, known := a.members[a.outcome.Culprit]; known && !a.scope.IsOwn(a.outcome.Culprit) {
 		home = culprit.Spec.Node
 	}
 	n, exists := s.Nodes.Get(home)
-	if a.node != "" || home == failedOn || !exists || plan.WhyNoDrill(s, a.then, a.scope.Own(), n) != "" {
+	if a.node != "" || home == failedOn || !exists || plan.WhyNoDrill(s, a.backupState, a.scope.Own(), n) != "" {
 		return nil
 	}
-	_, err := a.try(ctx, a.fit(ctx, home))
+	_, err := a.tryOnNode(ctx, a.planForNode(ctx, home))
 	return err
 }
 
-func (a *attempt) try(ctx context.Context, t trial) (Report, error) {
+func (a *drillRun) tryOnNode(ctx context.Context, t nodePlan) (Report, error) {
 	name := a.cfg.Replica.State().NodeName(t.node)
 	order := a.orderFor(t.scope)
 	order.AsStream = t.asStream
 	report, err := a.runOn(ctx, t.node, order, func(m Message) {
-		a.tell(api.DrillEvent{Step: fmt.Sprintf("%s: %s %s", name, m.Stage, m.What), Done: m.Done, Total: m.Total})
+		a.sendProgress(api.DrillEvent{Step: fmt.Sprintf("%s: %s %s", name, m.Stage, m.What), Done: m.Done, Total: m.Total})
 	})
-	outcome := a.judge(t, report)
+	outcome := a.evaluateReport(t, report)
 	if err != nil {
-		a.outcome = outcome // the remote has failed all these stores
+		a.outcome = outcome // the remote's error counts as a failure for all data in the drill
 		return report, err
 	}
 	if outcome.Verdict == state.DrillUntried {
 		outcome.Reason = "on " + name + ": " + outcome.Reason
 	}
-	if a.prevails(outcome) {
-		a.take(outcome, report, name)
+	if a.shouldReplaceOutcome(outcome) {
+		a.setOutcome(outcome, report, name)
 		a.onlyRead = t.asStream
 	}
 	return report, nil
 }
 
-func (a *attempt) judge(t trial, r Report) plan.DrillOutcome {
-	if !a.whole && r.Verdict == state.DrillFailed && r.Stage != Restoring { // such a node tells only its first fault
+func (a *drillRun) evaluateReport(t nodePlan, r Report) plan.DrillOutcome {
+	if !a.whole && r.Verdict == state.DrillFailed && r.Stage != Restoring { // a node that does not understand Order.Whole reports only its first fault
 		r.Faults = []plan.DrillFault{{Service: a.subject.Service, Kind: plan.DrillNotStarted, Reason: r.Reason, Program: true}}
 		r.Verdict = state.DrillPassed
 	}
@@ -182,31 +182,31 @@ func (a *attempt) judge(t trial, r Report) plan.DrillOutcome {
 	return outcome
 }
 
-// prevails reports whether an outcome says more than the one before, and notes the other.
-func (a *attempt) prevails(next plan.DrillOutcome) bool {
+// shouldReplaceOutcome reports whether a new outcome is more informative than the previous one. It adds a note about the discarded outcome.
+func (a *drillRun) shouldReplaceOutcome(next plan.DrillOutcome) bool {
 	switch was := a.outcome; {
 	case was.Verdict == state.DrillUntried:
-		a.notef("could not try %s", was.Reason)
+		a.addNote("could not try %s", was.Reason)
 	case was.Verdict != state.DrillFailed || next.Verdict == state.DrillFailed:
 	case next.Verdict == state.DrillUntried:
-		a.notef("could not try %s", next.Reason)
+		a.addNote("could not try %s", next.Reason)
 		return false
 	case next.LeftOut[was.Culprit] != "":
 		return false
 	default:
-		a.notef("the drill failed on %s, so a new machine needs more than the backup: %s", a.ranOn, was.Reason)
+		a.addNote("the drill failed on %s, so a new machine needs more than the backup: %s", a.ranOn, was.Reason)
 	}
 	return true
 }
 
-func (a *attempt) take(outcome plan.DrillOutcome, r Report, node string) {
+func (a *drillRun) setOutcome(outcome plan.DrillOutcome, r Report, node string) {
 	a.outcome = outcome
 	a.report = r
 	a.ranOn = node
 	if outcome.Verdict == state.DrillPassed && len(r.Omitted) > 0 {
-		a.notef("the restore left out %s", state.BriefReason(strings.Join(r.Omitted, ", ")))
+		a.addNote("the restore left out %s", state.BriefReason(strings.Join(r.Omitted, ", ")))
 	}
 	if outcome.Verdict == state.DrillPassed && r.Unread != "" {
-		a.notef("%s", state.BriefReason(r.Unread))
+		a.addNote("%s", state.BriefReason(r.Unread))
 	}
 }

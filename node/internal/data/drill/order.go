@@ -1,10 +1,10 @@
-// Package drill leads drills: tests in which an application comes back from a remote, cut off from production.
+// Package drill coordinates restore drills: tests that restore an application from a backup remote and start it isolated from production.
 //
-// Only the leader opens the remote. It chooses a backup and a node, sends that node an Order, serves it the objects that
-// the order names, and records the result. The node's part is in package agent.
+// Only the leader opens the remote. It chooses a backup and a node, sends that node an Order, serves it the backup objects that the order names, and
+// records the result. The agent of the chosen node restores and runs the services.
 //
-//	POST /drill           an Order -> lines of Message   (from the leader)
-//	POST /drill-objects   ids -> frames from the remote  (blob stream; to the leader, from the node that drills)
+//	POST /drill          an Order -> lines of Message (from the leader)
+//	POST /drill-objects  ids -> frames from the remote (blob stream; to the leader, from the node that drills)
 package drill
 
 import (
@@ -18,48 +18,48 @@ import (
 	"github.com/isonomia-mesh/isonomia/snapshotstore"
 )
 
-// Order is all that a node needs for a drill, from the backup's State. It has secrets, and is never written to a disk.
+// Order has everything that a node needs to run a restore drill, taken from the backup's State. It contains secrets, so it is never written to disk.
 type Order struct {
-	// Whole has the node test each member as that says, and go on after a fault. Otherwise see InSequence. Since Version 18 of State.
+	// Whole (since State version 18) makes the node test each member as it specifies, and continue after a fault. Without it, InSequence applies.
 	Whole bool `json:",omitempty"`
-	// Survey asks only for Report.Room and Report.Refused. It needs Whole.
+	// Survey asks the node only for its free resources and the services it cannot run (Report.Room, Report.Refused). It requires Whole.
 	Survey bool `json:",omitempty"`
-	// AfterSubject is how many members follow the subject.
+	// AfterSubject is the number of entries in Members that come after the tested service.
 	AfterSubject int `json:",omitempty"`
-	// AsStream asks only to read the subject's files, because no node has room for them.
+	// AsStream asks the node only to read the tested service's files without storing them, because no node has enough disk space.
 	AsStream bool `json:",omitempty"`
 
 	ID      string
-	Version int            // of State
-	Cluster state.Cluster  // without the managers' part
-	Members []Member       // each behind those that it depends on
-	Names   []routing.Name // of all services: some programs do not start if a name is unknown
+	Version int            // the version of the cluster State
+	Cluster state.Cluster  // without the fields that only managers may see
+	Members []Member       // each service comes after its dependencies
+	Names   []routing.Name // DNS names of all services: some programs do not start if a name does not resolve
 	Verify  []string
 	Timeout time.Duration
 }
 
-// Member is a service that runs in a drill.
+// Member is a service that runs in a restore drill.
 type Member struct {
 	Spec state.InstanceSpec
-	// Places are all instances of the service in production, that of Spec first. In the drill each leads to this member.
+	// Places has the addresses of the service's production instances, starting with Spec's. Inside the drill, all of them lead to this member.
 	Places   []Place
-	Snapshot state.Snapshot // without an ID: it starts empty
-	Keys     [][32]byte     // of the snapshot
+	Snapshot state.Snapshot // if its ID is empty, the service starts without data
+	Keys     [][32]byte     // encryption keys of the snapshot
 	Secrets  map[string][]byte
-	Target   time.Time `json:",omitzero"`  // to which the snapshot, a chain, is recovered
-	Carried  bool      `json:",omitempty"` // its data come with its server's
+	Target   time.Time `json:",omitzero"`  // the point in time to recover to, if the snapshot is a WAL chain
+	Carried  bool      `json:",omitempty"` // the service's data is part of its database server's snapshot
 
-	After    []string      `json:",omitempty"` // services that are up before it starts, if they are members
-	Visits   []state.Visit `json:",omitempty"` // of its ingresses
+	After    []string      `json:",omitempty"` // services that must be running before this one starts, if they are in the drill
+	Visits   []state.Visit `json:",omitempty"` // the HTTP requests that test the service's ingresses
 	Verify   []string      `json:",omitempty"`
-	Verifier string        `json:",omitempty"` // the member that runs Verify; "": its data are not tested
+	Verifier string        `json:",omitempty"` // the member that runs Verify; empty if this member's data is not tested
 }
 
 // IsTested reports whether the drill reads, counts and verifies the member's data.
 func (m Member) IsTested() bool { return m.Verifier != "" }
 
-// InSequence returns the members of an order that is not Whole: each starts after the one before, only the subject is tested,
-// and the last one runs Verify.
+// InSequence returns the members of an order without Whole, set up so that each starts after the previous one, only the main service's data is
+// tested, and the last member runs Verify.
 func (o Order) InSequence() []Member {
 	members := slices.Clone(o.Members)
 	last := len(members) - 1
@@ -72,15 +72,15 @@ func (o Order) InSequence() []Member {
 	return members
 }
 
-// Place is where dependents look for an instance.
+// Place holds the production addresses at which other services expect to find an instance.
 type Place struct {
-	Node    string // name
+	Node    string // node name
 	DataDir string
 	Hosts   []string
 	Ports   map[string]int
 }
 
-// Subject returns the service that is drilled.
+// Subject returns the service that the drill was started for.
 func (o Order) Subject() Member { return o.Members[len(o.Members)-1-o.AfterSubject] }
 
 // Packages returns the tree ids of the members' packages.
@@ -92,10 +92,10 @@ func (o Order) Packages() (trees []string) {
 	return slices.Compact(trees)
 }
 
-// Stage is a part of a drill.
+// Stage is a phase of a restore drill.
 type Stage string
 
-// Stages.
+// The phases of a restore drill, in order.
 const (
 	Preparing Stage = "preparing"
 	Fetching  Stage = "fetching"
@@ -104,7 +104,7 @@ const (
 	Verifying Stage = "verifying"
 )
 
-// Message tells of a drill's progress. The last one has a Report.
+// Message reports the progress of a restore drill. The last message carries the Report.
 type Message struct {
 	Stage       Stage
 	What        string
@@ -112,25 +112,25 @@ type Message struct {
 	Report      *Report
 }
 
-// Report is how a drill has ended on a node. A Whole order has passed if it came to its end: the leader judges the findings.
+// Report is the result of a drill on one node. For a Whole order, a pass means only that the drill ran to its end; the leader evaluates the findings.
 type Report struct {
 	Verdict state.DrillVerdict
-	Stage   Stage // in which it ended
+	Stage   Stage // the phase in which the drill ended
 	Reason  string
-	Restore time.Duration // until the members were healthy
-	Amounts state.Amounts // of the subject
-	Omitted []string      // see activate.Payload.Omit
-	NoRoom  bool          `json:",omitempty"` // that is why it is untried
-	Unread  string        `json:",omitempty"` // why a database in an image has not read all its data
+	Restore time.Duration // time until all services were healthy
+	Amounts state.Amounts // how much data the tested service has
+	Omitted []string      // what the restore left out; see activate.Payload.Omit
+	NoRoom  bool          `json:",omitempty"` // the drill could not run because the node lacks resources
+	Unread  string        `json:",omitempty"` // why a containerized database could not read all of its data
 
 	plan.DrillFindings
-	OtherAmounts map[string]state.Amounts `json:",omitempty"` // by service
+	OtherAmounts map[string]state.Amounts `json:",omitempty"` // Amounts of the other services, by service
 	Room         plan.DrillRoom           `json:",omitzero"`
 	Refused      map[string]string        `json:",omitempty"` // why the node cannot run a member, by service
 }
 
-// Sources returns the remote's objects of a component's snapshots, or for "" those of the packages.
+// Sources returns a reader for the backup objects of one service's snapshots, or for the objects of packages if component is empty.
 type Sources func(component string) snapshotstore.Source
 
-// Runner carries out an order on this node.
+// Runner runs a restore drill on this node.
 type Runner func(ctx context.Context, o Order, from Sources, tell func(Message)) Report

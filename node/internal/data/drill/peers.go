@@ -22,24 +22,24 @@ import (
 )
 
 const (
-	maxAnswer = 64 << 20    // bytes of all messages of one drill
-	lateness  = time.Minute // beyond an order's timeout, for the node to say so itself
+	maxResponseBytes   = 64 << 20    // limit in bytes for all progress messages of one drill
+	timeoutGracePeriod = time.Minute // extra wait after an order's timeout, so that the node can report the timeout itself
 )
 
 var (
-	// CallRun has a node carry out an order. The answer is lines of Message.
+	// CallRun asks a node to run a restore drill. The response is a stream of Message values, one per line.
 	CallRun = rpc.Call[Order, rpc.Stream]{Pattern: "POST /drill", From: rpc.Managers}
-	// CallObjects asks the leader for frames from the remote, as far as its loan covers them.
+	// CallObjects asks the leader for objects from the backup remote. The leader serves only objects that the running drill needs.
 	CallObjects = rpc.Call[ObjectsRequest, rpc.Stream]{Pattern: "POST /drill-objects", From: rpc.Concerned, Idempotent: true, Bulk: true}
 )
 
-// loan is the part of a remote that one node may read for one order.
-type loan struct {
+// readGrant describes which objects of a backup remote one node may read during one drill.
+type readGrant struct {
 	node     string
 	order    Order
 	reader   *backup.Reader
-	packages map[snapshotstore.ID]struct{} // the objects of packages that it may have; nil: all
-	failure  atomic.Pointer[error]         // the remote's last, which a broken stream does not tell the node
+	packages map[snapshotstore.ID]struct{} // the package objects that the node may read; nil allows all
+	failure  atomic.Pointer[error]         // the last error from the remote; the node sees only a broken stream
 }
 
 // ObjectsRequest is the request of CallObjects.
@@ -49,22 +49,22 @@ type ObjectsRequest struct {
 	IDs       []snapshotstore.ID
 }
 
-// runOn has a node carry out the order. The error is one of the remote.
-func (a *attempt) runOn(ctx context.Context, node string, o Order, tell func(Message)) (Report, error) {
-	ctx, cancel := context.WithTimeout(ctx, o.Timeout+lateness)
+// runOn runs the drill order on a node. It returns an error only if reading the backup remote fails.
+func (a *drillRun) runOn(ctx context.Context, node string, o Order, tell func(Message)) (Report, error) {
+	ctx, cancel := context.WithTimeout(ctx, o.Timeout+timeoutGracePeriod)
 	defer cancel()
-	ctx, stop := a.whileUp(ctx, node)
+	ctx, stop := a.contextWhileNodeUp(ctx, node)
 	defer stop()
-	l, err := a.lend(ctx, node, o)
-	a.lent.Store(l)
-	defer a.lent.Store(nil)
+	l, err := a.newReadGrant(ctx, node, o)
+	a.activeGrant.Store(l)
+	defer a.activeGrant.Store(nil)
 	var r Report
 	if err == nil && node == a.cfg.Node {
 		r = a.Obey(ctx, node, o, tell)
 	} else if err == nil {
-		r, err = a.send(ctx, node, o, tell)
+		r, err = a.sendOrder(ctx, node, o, tell)
 	}
-	r.Faults = slices.DeleteFunc(r.Faults, func(f plan.DrillFault) bool { // a worker's word on other services counts for nothing
+	r.Faults = slices.DeleteFunc(r.Faults, func(f plan.DrillFault) bool { // Workers are untrusted, so ignore faults that they report for services outside this drill.
 		return !slices.ContainsFunc(o.Members, func(m Member) bool { return m.Spec.Service == f.Service })
 	})
 	switch {
@@ -78,8 +78,8 @@ func (a *attempt) runOn(ctx context.Context, node string, o Order, tell func(Mes
 	return r, nil
 }
 
-func (a *attempt) lend(ctx context.Context, node string, o Order) (*loan, error) {
-	l := &loan{node: node, order: o, reader: a.reader}
+func (a *drillRun) newReadGrant(ctx context.Context, node string, o Order) (*readGrant, error) {
+	l := &readGrant{node: node, order: o, reader: a.reader}
 	if a.cfg.Replica.State().Nodes.At(node).Server {
 		return l, nil
 	}
@@ -98,7 +98,7 @@ func (a *attempt) lend(ctx context.Context, node string, o Order) (*loan, error)
 	return l, nil
 }
 
-func (a *attempt) send(ctx context.Context, node string, o Order, tell func(Message)) (Report, error) {
+func (a *drillRun) sendOrder(ctx context.Context, node string, o Order, tell func(Message)) (Report, error) {
 	resp, err := rpc.Open(ctx, CallRun, a.cfg.Peers, node, o)
 	if err != nil {
 		return Report{}, err
@@ -107,9 +107,9 @@ func (a *attempt) send(ctx context.Context, node string, o Order, tell func(Mess
 	return Follow(resp.Body, tell)
 }
 
-// Follow reads messages up to the report.
+// Follow passes a drill's progress messages to tell, and returns the final report.
 func Follow(messages io.Reader, tell func(Message)) (Report, error) {
-	for lines := json.NewDecoder(io.LimitReader(messages, maxAnswer)); ; {
+	for lines := json.NewDecoder(io.LimitReader(messages, maxResponseBytes)); ; {
 		var m Message
 		switch err := lines.Decode(&m); {
 		case err != nil:
@@ -133,28 +133,28 @@ func (r Report) isWellFormed() bool {
 	return len(r.Amounts) <= state.MaxAmounts && slices.Contains([]state.DrillVerdict{state.DrillPassed, state.DrillFailed, state.DrillUntried}, r.Verdict)
 }
 
-// Obey carries out the order of a leader on this node.
+// Obey runs on this node the restore drill that the leader has ordered.
 func (d *Service) Obey(ctx context.Context, leader string, o Order, tell func(Message)) Report {
 	if len(o.Members) == 0 || slices.ContainsFunc(o.Members, func(m Member) bool { return len(m.Places) == 0 }) {
 		return Report{Verdict: state.DrillUntried, Reason: "the request for the restore drill is malformed"}
 	}
-	ctx, stop := d.whileUp(ctx, leader)
+	ctx, stop := d.contextWhileNodeUp(ctx, leader)
 	defer stop()
-	return d.cfg.Run(ctx, o, func(component string) snapshotstore.Source { return d.borrowed(leader, o.ID, component) }, tell)
+	return d.cfg.Run(ctx, o, func(component string) snapshotstore.Source { return d.remoteViaLeader(leader, o.ID, component) }, tell)
 }
 
-// borrowed returns a scope of the remote, read through the leader.
-func (d *Service) borrowed(leader, order, component string) snapshotstore.Source {
+// remoteViaLeader returns a source that reads backup objects through the leader, since only the leader opens the remote.
+func (d *Service) remoteViaLeader(leader, order, component string) snapshotstore.Source {
 	cluster := rpc.Cluster{Self: d.cfg.Node, Peers: d.cfg.Peers}
 	return repository.Sender{Name: "the remote", Send: func(ctx context.Context, w io.Writer, ids []snapshotstore.ID) error {
 		return backup.Borrow(ctx, w, CallObjects, cluster, leader, ObjectsRequest{order, component, ids}, d.Lend)
 	}}
 }
 
-// Lend is the backup.Lender for the node that drills.
+// Lend writes the requested backup objects to w, if the node's running drill needs them. It implements backup.Lender.
 func (d *Service) Lend(ctx context.Context, w io.Writer, node string, req ObjectsRequest) error {
-	l := d.lent.Load()
-	if l == nil || !l.covers(node, req) {
+	l := d.activeGrant.Load()
+	if l == nil || !l.allows(node, req) {
 		return &api.Error{Code: api.CodeDenied, Message: "no restore drill on that node needs these backup objects"}
 	}
 	scope := backup.PackagesScope
@@ -164,7 +164,7 @@ func (d *Service) Lend(ctx context.Context, w io.Writer, node string, req Object
 	return l.reader.Lend(ctx, w, scope, req.IDs, func(err error) { l.failure.Store(&err) })
 }
 
-func (l *loan) covers(node string, req ObjectsRequest) bool {
+func (l *readGrant) allows(node string, req ObjectsRequest) bool {
 	switch {
 	case node != l.node || req.Order != l.order.ID:
 		return false

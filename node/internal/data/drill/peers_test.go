@@ -11,7 +11,7 @@ import (
 func TestALoanCoversOnlyItsOrder(t *testing.T) {
 	t.Parallel()
 	own, foreign := snapshotstore.ID{1}, snapshotstore.ID{2}
-	l := &loan{node: "worker", packages: map[snapshotstore.ID]struct{}{own: {}},
+	l := &readGrant{node: "worker", packages: map[snapshotstore.ID]struct{}{own: {}},
 		order: Order{ID: "order", Members: []Member{{Spec: state.InstanceSpec{System: "s", Service: "db", Container: "redis"}}}}}
 	for _, test := range []struct {
 		node string
@@ -25,7 +25,7 @@ func TestALoanCoversOnlyItsOrder(t *testing.T) {
 		{"worker", ObjectsRequest{"earlier", "s/db/redis", nil}, false},
 		{"other", ObjectsRequest{"order", "s/db/redis", nil}, false},
 	} {
-		if l.covers(test.node, test.req) != test.want {
+		if l.allows(test.node, test.req) != test.want {
 			t.Errorf("%+v", test)
 		}
 	}

@@ -1,5 +1,5 @@
-// Package forecast measures what the next snapshot of a store will cost, before any program is paused for it. It
-// remembers how far off its last forecasts were. budget.Allowance decides what follows from a forecast.
+// Package forecast estimates the time and disk space that the next snapshot of a service's data needs, before the service is paused for it. It
+// corrects its estimates by the errors of earlier ones. budget.Allowance decides from a forecast whether the snapshot is taken.
 package forecast
 
 import (
@@ -17,17 +17,17 @@ import (
 	"github.com/isonomia-mesh/isonomia/node/agent/data"
 )
 
-// These are assumed of a small server until something better is measured.
+// Default speeds, typical of a small server. They apply until real speeds have been measured.
 const (
-	walkPerEntry = 4 * time.Microsecond // with the inodes in memory, as they are after a warm copy
-	storeRate    = 200 << 20            // bytes a second that are compressed, encrypted and written
-	dumpRate     = 50 << 20             // bytes a second that a database dumps
+	defaultScanTimePerFile = 4 * time.Microsecond // assumes cached inodes, as after a warm copy (a first pass while the service runs)
+	storeBytesPerSecond    = 200 << 20            // bytes per second that are compressed, encrypted and written
+	dumpBytesPerSecond     = 50 << 20             // bytes per second that a database dumps
 )
 
-// correctionLasts is how long a wrong forecast corrects later ones. The machine may only have been busy.
-const correctionLasts = 6 * time.Hour
+// correctionLifetime is how long the error of one forecast is applied to later forecasts. It expires because the machine may just have been busy.
+const correctionLifetime = 6 * time.Hour
 
-// Refusal is the error of a snapshot that was not begun, or that was broken off at its limit.
+// Refusal is the error for a snapshot that was not started, or was aborted, because it would exceed a limit.
 type Refusal struct {
 	Obstacle budget.Obstacle
 	Reason   string
@@ -35,7 +35,7 @@ type Refusal struct {
 
 func (r Refusal) Error() string { return r.Reason }
 
-// Judge returns a Refusal if a snapshot with that forecast must not be begun.
+// Judge returns a Refusal if the forecast exceeds what is allowed, so that the snapshot must not start.
 func Judge(allowed budget.Allowance, f budget.Forecast) error {
 	if obstacle := allowed.Obstacle(f); obstacle != budget.NoObstacle {
 		return Refusal{obstacle, plan.DescribeObstacle(obstacle, f)}
@@ -43,55 +43,57 @@ func Judge(allowed budget.Allowance, f budget.Forecast) error {
 	return nil
 }
 
-// Forecaster makes the forecasts of one node.
+// Forecaster estimates the cost of snapshots on one node.
 type Forecaster struct {
 	node   string
 	states *data.Store
 
-	mu      sync.Mutex
-	lessons map[string]lesson // by component
+	mu           sync.Mutex
+	measurements map[string]pastMeasurements // by the custody key of the service's data
 }
 
-// lesson is what earlier snapshots of a store have shown.
-type lesson struct {
-	walkPerEntry time.Duration // after the last warm copy; 0 if there was none
-	// hopeless says that the last warm copy was in vain, because no freeze could have followed.
+// pastMeasurements holds what earlier snapshots of a service's data have shown about their cost.
+type pastMeasurements struct {
+	walkPerEntry time.Duration // measured after the last warm copy; 0 if there was none
+	// hopeless means that even after the last warm copy, the service would have had to be paused for too long.
 	hopeless bool
-	// slowness is by how many times the last pause exceeded its forecast, until correctedUntil.
+	// slowness is the ratio of the last pause to its forecast. It scales new forecasts until correctedUntil.
 	slowness       float64
 	correctedUntil time.Time
 }
 
-// New returns a Forecaster that has learned nothing yet.
+// New returns a Forecaster without any past measurements.
 func New(node string, states *data.Store) *Forecaster {
-	return &Forecaster{node: node, states: states, lessons: map[string]lesson{}}
+	return &Forecaster{node: node, states: states, measurements: map[string]pastMeasurements{}}
 }
 
-func (c *Forecaster) lessonOf(component string) lesson {
+func (c *Forecaster) measurementsOf(component string) pastMeasurements {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	l := c.lessons[component]
+	l := c.measurements[component]
 	if time.Now().After(l.correctedUntil) {
 		l.slowness = 1
 	}
 	return l
 }
 
-func (c *Forecaster) learn(component string, change func(*lesson)) {
+func (c *Forecaster) updateMeasurements(component string, change func(*pastMeasurements)) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	l := c.lessons[component]
+	l := c.measurements[component]
 	change(&l)
-	c.lessons[component] = l
+	c.measurements[component] = l
 }
 
-// IsHopeless reports whether the last warm copy of a store has shown that no freeze could succeed.
-func (c *Forecaster) IsHopeless(component string) bool { return c.lessonOf(component).hopeless }
+// IsHopeless reports whether the last warm copy of a service's data showed that a snapshot would pause the service for too long.
+func (c *Forecaster) IsHopeless(component string) bool { return c.measurementsOf(component).hopeless }
 
-// Forget drops what was learned of a store, for a person who asks for a snapshot now.
-func (c *Forecaster) Forget(component string) { c.learn(component, func(l *lesson) { *l = lesson{} }) }
+// Forget discards the past measurements of a service's data. It is used when a user explicitly asks for a snapshot.
+func (c *Forecaster) Forget(component string) {
+	c.updateMeasurements(component, func(l *pastMeasurements) { *l = pastMeasurements{} })
+}
 
-// NotePause records how long a pause with that forecast has taken. Of one that was broken off only a lower bound is known.
+// NotePause records how long a service was really paused for a snapshot with the given forecast. For an aborted pause, took is only a lower bound.
 func (c *Forecaster) NotePause(component string, f budget.Forecast, took time.Duration, wasBrokenOff bool) {
 	if f.IsSmall() || f.Pause() == 0 {
 		return
@@ -99,48 +101,47 @@ func (c *Forecaster) NotePause(component string, f budget.Forecast, took time.Du
 	if wasBrokenOff {
 		took *= 2
 	}
-	slowness := c.lessonOf(component).slowness * float64(took) / float64(f.Pause())
-	if took < time.Second { // fixed costs have decided it, and would not grow with the data
+	slowness := c.measurementsOf(component).slowness * float64(took) / float64(f.Pause())
+	if took < time.Second { // such a short pause consists of fixed costs, which do not grow with the data
 		slowness = 1
 	}
-	c.learn(component, func(l *lesson) {
+	c.updateMeasurements(component, func(l *pastMeasurements) {
 		l.slowness = max(slowness, 1)
-		l.correctedUntil = time.Now().Add(correctionLasts)
+		l.correctedUntil = time.Now().Add(correctionLifetime)
 		l.hopeless = wasBrokenOff
 	})
 }
 
-// BeforeCopy forecasts a snapshot of data in use before anything is read. It looks at the files for at most patience, and
-// no further than is needed to rule the snapshot out.
+// BeforeCopy forecasts the cost of a snapshot of a running service, before any data is copied. The scan of the files stops after the given time, or
+// as soon as it is clear that the snapshot would be refused.
 func (c *Forecaster) BeforeCopy(ctx context.Context, s *state.State, t data.Target, allowed budget.Allowance, patience time.Duration) (budget.Forecast, error) {
 	component := t.Spec.CustodyKey()
 	held, isHeld := s.NewestSnapshot(component, func(x state.Snapshot) bool { return x.Remote != "" || slices.Contains(x.Holders, c.node) })
 	files, hasFiles := t.Module.(statedir.Locator)
 	if !hasFiles {
-		return budget.Forecast{Entries: held.Files, Bytes: held.Size, NewBytes: held.Size, Copy: timeFor(held.Size, dumpRate)}, nil
+		return budget.Forecast{Entries: held.Files, Bytes: held.Size, NewBytes: held.Size, Copy: transferTime(held.Size, dumpBytesPerSecond)}, nil
 	}
-	l := c.lessonOf(component)
-	perEntry := cmp.Or(l.walkPerEntry, walkPerEntry)
+	l := c.measurementsOf(component)
+	perEntry := cmp.Or(l.walkPerEntry, defaultScanTimePerFile)
 	enough := max(uint64(2*allowed.RefusedPause()/perEntry), 100_000)
 	p, err := c.states.Preview(ctx, s, t, files, data.PreviewOptions{NoCache: !isHeld, MaxEntries: enough, Deadline: time.Now().Add(patience)})
 	if err != nil {
 		return budget.Forecast{}, err
 	}
-	changed := measure(&p.Changed, c.states.StoredSize)
+	changed := estimateReadCost(&p.Changed, c.states.StoredSize)
 	added := int64(p.Grown)
 	f := budget.Forecast{
 		Entries: int64(p.Entries), Bytes: int64(p.Bytes), Partial: p.Partial,
-		Walk:      l.correct(min(p.Walk, time.Duration(p.Entries)*perEntry)), // this walk may have waited for the disk
-		BusyBytes: int64(p.Busy.Bytes), BusyRead: l.correct(measure(&p.Busy, nil).read),
-		NewBytes: int64(p.Changed.Bytes), Copy: p.Walk + changed.read + timeFor(added, storeRate),
+		Walk:      l.applySlowness(min(p.Walk, time.Duration(p.Entries)*perEntry)), // this first scan may have waited for the disk, so its time is capped
+		BusyBytes: int64(p.Busy.Bytes), BusyRead: l.applySlowness(estimateReadCost(&p.Busy, nil).read),
+		NewBytes: int64(p.Changed.Bytes), Copy: p.Walk + changed.read + transferTime(added, storeBytesPerSecond),
 		Growth: int64(float64(added) * changed.compression),
 	}
 	f.Lack = c.states.Lack(s, component, f.Growth)
 	return f, nil
 }
 
-// AfterWarmCopy forecasts the pause by the files that a capture would read now. least is the pause that would be left
-// after another warm copy.
+// AfterWarmCopy forecasts the pause from the files that a snapshot would read now. least is the pause that would remain after another warm copy.
 func (c *Forecaster) AfterWarmCopy(ctx context.Context, s *state.State, t data.Target) (f budget.Forecast, least time.Duration, _ error) {
 	files, hasFiles := t.Module.(statedir.Locator)
 	if !hasFiles {
@@ -151,21 +152,23 @@ func (c *Forecaster) AfterWarmCopy(ctx context.Context, s *state.State, t data.T
 		return f, 0, err
 	}
 	component := t.Spec.CustodyKey()
-	l := c.lessonOf(component)
+	l := c.measurementsOf(component)
 	f = budget.Forecast{Entries: int64(p.Entries), Bytes: int64(p.Bytes), Partial: p.Partial,
-		Walk: l.correct(p.Walk), BusyBytes: int64(p.Uncloned.Bytes), BusyRead: l.correct(measure(&p.Uncloned, nil).read)}
-	c.learn(component, func(l *lesson) {
+		Walk: l.applySlowness(p.Walk), BusyBytes: int64(p.Uncloned.Bytes), BusyRead: l.applySlowness(estimateReadCost(&p.Uncloned, nil).read)}
+	c.updateMeasurements(component, func(l *pastMeasurements) {
 		l.hopeless = budget.RequiredSnapshot().Obstacle(f) == budget.LongPause
 		if !f.IsSmall() {
-			l.walkPerEntry = p.Walk / time.Duration(max(p.Entries, 1000)) // few entries show only the fixed costs
+			l.walkPerEntry = p.Walk / time.Duration(max(p.Entries, 1000)) // with few files, the time consists mostly of fixed costs
 		}
 	})
 	busyShare := float64(p.Busy.Bytes+1) / float64(p.Uncloned.Bytes+1)
 	return f, f.Walk + time.Duration(busyShare*float64(f.BusyRead)), nil
 }
 
-func (l lesson) correct(d time.Duration) time.Duration { return time.Duration(l.slowness * float64(d)) }
+func (l pastMeasurements) applySlowness(d time.Duration) time.Duration {
+	return time.Duration(l.slowness * float64(d))
+}
 
-func timeFor(bytes int64, perSecond float64) time.Duration {
+func transferTime(bytes int64, perSecond float64) time.Duration {
 	return time.Duration(float64(bytes) / perSecond * float64(time.Second))
 }

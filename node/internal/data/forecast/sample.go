@@ -10,30 +10,29 @@ import (
 )
 
 const (
-	// leastSampled is the size of files below which no sample is worth its reading.
-	leastSampled = 4 << 20
-	// leastTimed is the size of a sample below which its time says more about the scheduler than about the disk.
-	leastTimed = 1 << 20
-	// longestSampling bounds the reading of samples on a slow disk.
-	longestSampling = 500 * time.Millisecond
+	// minBytesToSample is the total file size below which reading samples is not worth the time.
+	minBytesToSample = 4 << 20
+	// minTimedSampleBytes is the smallest sample whose read time is used. Shorter reads measure the scheduler rather than the disk.
+	minTimedSampleBytes = 1 << 20
+	// maxSamplingTime limits how long samples are read on a slow disk.
+	maxSamplingTime = 500 * time.Millisecond
 
-	assumedReadRate = 500 << 20 // bytes a second
+	assumedReadRate = 500 << 20 // bytes per second
 	timePerFile     = 30 * time.Microsecond
 )
 
-// cost is what it takes to read some files.
-type cost struct {
-	read        time.Duration // with hashing them
-	compression float64       // stored bytes for each of theirs
+type readCost struct {
+	read        time.Duration // includes hashing
+	compression float64       // ratio of stored size to original size
 }
 
-// measure extrapolates from samples. Without storedSize it assumes that nothing compresses.
-func measure(files *directory.Workload, storedSize func([]byte) int) cost {
+// estimateReadCost extrapolates the cost of reading the files from samples. If storedSize is nil, it assumes that the data does not compress.
+func estimateReadCost(files *directory.Workload, storedSize func([]byte) int) readCost {
 	var rates []float64
 	var plain, stored int
-	if files.Bytes >= leastSampled {
+	if files.Bytes >= minBytesToSample {
 		chunk := make([]byte, tree.AvgChunk)
-		deadline := time.Now().Add(longestSampling)
+		deadline := time.Now().Add(maxSamplingTime)
 		files.Sample(func(r io.Reader) {
 			began := time.Now()
 			if began.After(deadline) {
@@ -42,7 +41,7 @@ func measure(files *directory.Workload, storedSize func([]byte) int) cost {
 			size := 0
 			for n, _ := r.Read(chunk); n > 0; n, _ = r.Read(chunk) {
 				tree.PlainName(chunk[:n])
-				if size == 0 && storedSize != nil { // one chunk of each sample, which adds little to its time
+				if size == 0 && storedSize != nil { // Compress only the first chunk of each sample, so that compression hardly affects the measured time.
 					plain += n
 					stored += storedSize(chunk[:n])
 				}
@@ -50,7 +49,7 @@ func measure(files *directory.Workload, storedSize func([]byte) int) cost {
 					break
 				}
 			}
-			if took := time.Since(began); size >= leastTimed && took > 0 || size > 0 && took > longestSampling/2 {
+			if took := time.Since(began); size >= minTimedSampleBytes && took > 0 || size > 0 && took > maxSamplingTime/2 {
 				rates = append(rates, float64(size)/took.Seconds())
 			}
 		})
@@ -62,5 +61,5 @@ func measure(files *directory.Workload, storedSize func([]byte) int) cost {
 	if plain > 0 {
 		compression = float64(stored) / float64(plain)
 	}
-	return cost{timeFor(int64(files.Bytes), rate) + time.Duration(files.Files)*timePerFile, compression}
+	return readCost{transferTime(int64(files.Bytes), rate) + time.Duration(files.Files)*timePerFile, compression}
 }

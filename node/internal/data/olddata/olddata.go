@@ -28,20 +28,20 @@ type Store interface {
 // Saver saves the old data of one node.
 type Saver struct {
 	Store Store
-	Node  string // its name
+	Node  string // this node's name
 	Emit  func(kind string, r state.InstanceSpec, format string, args ...any)
 }
 
-// Occasion says why a copy is saved.
+// Occasion describes the circumstances in which old data is saved.
 type Occasion int
 
 const (
-	// Awaited is for a service or a person that waits. The snapshot may use the services' part of the disk.
+	// Awaited means that a service or a user is waiting for the save. The snapshot may use the disk space reserved for services.
 	Awaited Occasion = iota
-	// InBackground is for a copy that nothing waits for.
+	// InBackground means that nothing is waiting for the save.
 	InBackground
-	// Detached is InBackground for a copy from a mirror's former disk. No program can run on it, but it may still be
-	// marked as in use, so it is stopped first. If that fails, its files are saved as they are.
+	// Detached is like InBackground, for data from a mirror's former disk. No program can run on that data, but it may still be marked as in use, so
+	// its module's Stop is called first. If Stop fails, the files are saved as they are.
 	Detached
 )
 
@@ -60,7 +60,7 @@ func (v Saver) Save(ctx context.Context, s *state.State, t data.Target, occasion
 	isLost := errors.As(failure, new(*activate.LostError))
 	files, err := rawFiles(ctx, t, failure, occasion)
 	switch {
-	case (isLost || isMissing(t)) && (err != nil || isEmpty(files.Dir)):
+	case (isLost || hasMissingFiles(t)) && (err != nil || isEmptyDir(files.Dir)):
 		return data.Dumped{}, nil
 	case errors.Is(err, errNoFiles):
 		return d, failure
@@ -68,7 +68,7 @@ func (v Saver) Save(ctx context.Context, s *state.State, t data.Target, occasion
 		return d, errors.Join(failure, err)
 	}
 	if d, err = v.Store.DumpRaw(ctx, s, t, func(activate.Instance) (activate.Payload, error) { return files, nil }); err != nil {
-		return d, fmt.Errorf("the raw files of the old data cannot be saved (%v): %w", failure.Error(), err) // not wrapped: the damage is no reason to give the copy up
+		return d, fmt.Errorf("the raw files of the old data cannot be saved (%v): %w", failure.Error(), err) // failure is not wrapped, so that the caller does not see damage and discard the copy
 	}
 	if len(d.Left) > 0 {
 		v.Emit(api.EventLeftOut, t.Spec, "the service's damaged data on %s was saved without %.500s", v.Node, strings.Join(d.Left, ", "))
@@ -90,15 +90,15 @@ func (v Saver) dump(ctx context.Context, s *state.State, t data.Target, occasion
 	return v.Store.DumpUnhurried(ctx, s, t)
 }
 
-// IsDamage reports whether a dump may have failed because of the data themselves.
+// IsDamage reports whether a dump may have failed because the data is damaged, rather than from a cancellation or a full disk.
 func IsDamage(err error) bool {
 	return errors.As(err, new(data.DumpError)) && !errors.Is(err, context.Canceled) && !disk.IsFull(err) &&
-		!strings.Contains(strings.ToLower(err.Error()), syscall.ENOSPC.Error()) // a server's disk
+		!strings.Contains(strings.ToLower(err.Error()), syscall.ENOSPC.Error()) // a database server reports its full disk only as text
 }
 
 var errNoFiles = errors.New("the old data has no files that could be saved instead of a dump")
 
-// rawFiles returns the directory of a copy whose dump has failed.
+// rawFiles returns the directory to save file by file, after the normal dump of the data has failed.
 func rawFiles(ctx context.Context, t data.Target, failure error, occasion Occasion) (activate.Payload, error) {
 	in := t.Instance
 	module, validates := t.Module.(activate.FileState)
@@ -114,7 +114,7 @@ func rawFiles(ctx context.Context, t data.Target, failure error, occasion Occasi
 		}
 		p.Ownership = types.HasPlainFiles(in.Type)
 		return p, err
-	case !data.IsUnreadable(failure) && occasion != Detached: // other modules check no content, so a program may still use the files
+	case !data.IsUnreadable(failure) && occasion != Detached: // other modules do not validate the content, so a program may still be using the files
 	case replicates:
 		return t.Module.Dump(ctx, in, "", true)
 	case types.Runs(in.Type):
@@ -123,8 +123,8 @@ func rawFiles(ctx context.Context, t data.Target, failure error, occasion Occasi
 	return activate.Payload{}, errNoFiles
 }
 
-// isMissing reports whether a module misses a part of its files. A repository without its HEAD still has all commits.
-func isMissing(t data.Target) bool {
+// hasMissingFiles reports whether the module finds required files missing. The rest may still matter: a Git repository without HEAD has all commits.
+func hasMissingFiles(t data.Target) bool {
 	module, validates := t.Module.(activate.FileState)
 	if !validates {
 		return false
@@ -133,7 +133,7 @@ func isMissing(t data.Target) bool {
 	return err == nil && missing != ""
 }
 
-func isEmpty(dir string) bool {
+func isEmptyDir(dir string) bool {
 	rest, err := os.ReadDir(dir)
 	return len(rest) == 0 && (err == nil || os.IsNotExist(err))
 }

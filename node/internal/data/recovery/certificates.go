@@ -6,8 +6,8 @@ import (
 	"github.com/isonomia-mesh/isonomia/node/internal/net/certificates"
 )
 
-// certificates returns the commands that bring back the certificates. They come before the systems, which would else order new ones.
-func (t *site) certificates(s *state.State) ([]state.Command, error) {
+// certificateCommands returns the commands that restore the TLS certificates. They run before the systems, which would otherwise order new ones.
+func (t *siteRecovery) certificateCommands(s *state.State) ([]state.Command, error) {
 	var systems []string
 	for _, sys := range t.out.Systems {
 		if sys.Action == api.RecoveryCreate {

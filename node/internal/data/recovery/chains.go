@@ -13,7 +13,7 @@ import (
 	"github.com/isonomia-mesh/isonomia/node/internal/data/backup"
 )
 
-// SourceServer returns the component that has the data of a server or a carried database in a system.
+// SourceServer returns the custody key under which a system stores the data of a database server, or of a database inside such a server.
 func SourceServer(s *state.State, system string, of state.InstanceSpec) string {
 	if of.DataVolume() != "" {
 		return plan.NameAmong(s, plan.Counterpart(s, system, of), nil, "", 0)
@@ -22,8 +22,8 @@ func SourceServer(s *state.State, system string, of state.InstanceSpec) string {
 	return cmp.Or(s.Custody.At(state.CustodyKey(system, of.Service, of.Container)).Server(), state.CustodyKey(system, service, container))
 }
 
-// search looks for a chain that covers a time.
-type search struct {
+// pointInTimeSearch looks for a WAL chain (a base backup and its WAL) from which a given time can be restored.
+type pointInTimeSearch struct {
 	*Recoverer
 	req       api.CopySnapshotRequest
 	component string
@@ -31,10 +31,10 @@ type search struct {
 	seen      []state.Snapshot
 }
 
-// chainAt brings a chain that covers req.At into the store: from the cluster, or else from a remote.
-func (r *Recoverer) chainAt(ctx context.Context, s *state.State, component string, to state.InstanceSpec, key *[32]byte, req api.CopySnapshotRequest) (state.Snapshot, error) {
-	q, trouble := &search{Recoverer: r, req: req, component: component, set: s.DataSetOf(component)}, ""
-	q.set.Volume = cmp.Or(q.set.Volume, to.DataVolume()) // only the backups may know that system
+// fetchChainCovering copies a WAL chain that covers req.At into the local store, from the cluster or else from a backup remote.
+func (r *Recoverer) fetchChainCovering(ctx context.Context, s *state.State, component string, to state.InstanceSpec, key *[32]byte, req api.CopySnapshotRequest) (state.Snapshot, error) {
+	q, trouble := &pointInTimeSearch{Recoverer: r, req: req, component: component, set: s.DataSetOf(component)}, ""
+	q.set.Volume = cmp.Or(q.set.Volume, to.DataVolume()) // the source system may exist only in the backups
 	if req.FromBackup == "" {
 		q.seen = slices.DeleteFunc(s.History(q.set), func(x state.Snapshot) bool { return !state.HeldByOther(s, x, "") })
 	} else if _, err := remoteNamed(s, req.Remote); err != nil {
@@ -45,7 +45,7 @@ func (r *Recoverer) chainAt(ctx context.Context, s *state.State, component strin
 			return snap, nil
 		}
 		err := r.cfg.FetchSnapshot(ctx, s, snap)
-		if snap.Remote = ""; err == nil { // it is here now
+		if snap.Remote = ""; err == nil { // the snapshot is now in the local store
 			return snap, nil
 		}
 		trouble = fmt.Sprintf("; snapshot %d cannot be read: %v", snap.Generation, err)
@@ -57,28 +57,28 @@ func (r *Recoverer) chainAt(ctx context.Context, s *state.State, component strin
 		trouble = fmt.Sprintf("; snapshot %d cannot be continued with the WAL of snapshot %d: %v", earlier.Generation, later.Generation, err)
 	}
 	for name, remote := range s.Remotes.All() {
-		// One that was added only to be read has another cluster's data, perhaps under the same names.
+		// A remote that was added read-only has another cluster's data, perhaps under the same names.
 		if req.Remote != "" && req.Remote != name || req.FromBackup == "" && remote.ReadOnly == state.ReadOnlyChosen {
 			continue
 		}
-		snap, err := q.onRemote(ctx, s, remote.RemoteConfig, key)
+		snap, err := q.searchRemote(ctx, s, remote.RemoteConfig, key)
 		if err != nil {
 			trouble += fmt.Sprintf("; remote %s: %v", name, err)
 		} else if snap.ID != "" {
 			return snap, nil
 		}
 	}
-	return state.Snapshot{}, q.refusal(trouble)
+	return state.Snapshot{}, q.notCoveredError(trouble)
 }
 
-// onRemote returns no snapshot and no error if the remote's backups do not cover the time.
-func (q *search) onRemote(ctx context.Context, s *state.State, remote state.RemoteConfig, key *[32]byte) (none state.Snapshot, _ error) {
+// searchRemote downloads a chain that covers the time from one remote. If there is none, it returns a zero snapshot and no error.
+func (q *pointInTimeSearch) searchRemote(ctx context.Context, s *state.State, remote state.RemoteConfig, key *[32]byte) (none state.Snapshot, _ error) {
 	src, err := q.openBackup(ctx, s, remote, q.req.FromBackup)
 	if err != nil {
 		return none, err
 	}
 	defer src.close()
-	refs, _ := selectBackups(src.all, q.req.FromBackup) // it has just succeeded
+	refs, _ := selectBackups(src.all, q.req.FromBackup) // the same call has just succeeded in openBackup
 	backups, err := src.reader.ReadAll(ctx, refs)
 	if err != nil {
 		return none, err
@@ -104,7 +104,7 @@ func (q *search) onRemote(ctx context.Context, s *state.State, remote state.Remo
 	return q.download(ctx, src, snap, key, nil)
 }
 
-func (q *search) refusal(trouble string) error {
+func (q *pointInTimeSearch) notCoveredError(trouble string) error {
 	system, service, _ := state.SplitCustodyKey(q.component)
 	code, what := api.CodeNotFound, "is not in"
 	if q.req.At.After(time.Now()) {
@@ -116,9 +116,9 @@ func (q *search) refusal(trouble string) error {
 		Message: fmt.Sprintf("%s %s the WAL archive of %s, which covers %s%s", q.req.At.UTC().Format(time.RFC3339Nano), what, service, cmp.Or(plan.DescribeCoverage(q.seen), "no time"), trouble)}
 }
 
-// holding returns the component whose snapshots have the newest data of from, for the service of an instance: from itself,
-// or its server. s and snaps are those of the source.
-func holding(s *state.State, snaps []state.Snapshot, from string, to state.InstanceSpec, generation uint64) string {
+// newestDataKey returns the custody key whose snapshots have the newest data of from: either from itself, or its database server. s and snaps belong
+// to the source of the copy.
+func newestDataKey(s *state.State, snaps []state.Snapshot, from string, to state.InstanceSpec, generation uint64) string {
 	if to.Carrier != "" && generation == 0 && plan.ComesInCarrier(s, snaps, from) {
 		return s.Custody.At(from).Carrier
 	}

@@ -12,25 +12,25 @@ import (
 	"github.com/isonomia-mesh/isonomia/node/api"
 )
 
-// offer is what a backup or the cluster has to copy from.
-type offer struct {
+// snapshotCatalog lists the snapshots that a backup, or the cluster itself, offers for copying.
+type snapshotCatalog struct {
 	state *state.State
 	snaps []state.Snapshot
-	where string // for errors
+	where string // names the source in error messages
 }
 
-func clusterOffer(s *state.State, system string) offer {
-	o := offer{state: s, where: "the cluster"}
+func clusterSnapshotCatalog(s *state.State, system string) snapshotCatalog {
+	o := snapshotCatalog{state: s, where: "the cluster"}
 	for _, x := range s.Snapshots.Prefix(system + "/") {
 		o.snaps = append(o.snaps, x)
 	}
 	return o
 }
 
-// choose returns the snapshot that a request means for an instance in s. Its Why is a remark for that of the copy.
-func (o offer) choose(s *state.State, to state.InstanceSpec, req api.CopySnapshotRequest) (state.Snapshot, error) {
+// choose returns the snapshot that a request selects for an instance in s. The result's Why holds a remark to append to the copy's Why.
+func (o snapshotCatalog) choose(s *state.State, to state.InstanceSpec, req api.CopySnapshotRequest) (state.Snapshot, error) {
 	if req.WholeSystem {
-		if err := o.checkWhole(s, req); err != nil {
+		if err := o.checkCoversWholeSystem(s, req); err != nil {
 			return state.Snapshot{}, err
 		}
 	}
@@ -50,12 +50,12 @@ func (o offer) choose(s *state.State, to state.InstanceSpec, req api.CopySnapsho
 	return snap, nil
 }
 
-// snapshotFor also reports whether the source had such data at all. Only if not does its error have a Where, by which a client
-// knows that it may leave the service out.
-func (o offer) snapshotFor(to state.InstanceSpec, req api.CopySnapshotRequest) (_ state.Snapshot, existed bool, _ error) {
+// snapshotFor finds the snapshot for a service, and reports whether the source had such data at all. If it had not, the error's Where is set, which
+// tells the client that it may skip the service.
+func (o snapshotCatalog) snapshotFor(to state.InstanceSpec, req api.CopySnapshotRequest) (_ state.Snapshot, existed bool, _ error) {
 	set := plan.Counterpart(o.state, cmp.Or(req.FromSystem, to.System), to)
 	existed = slices.ContainsFunc(set.Names, func(name string) bool {
-		isKeptOut := req.FromBackup != "" && o.state.PolicyOf(name).NotOffsite // as its owner has asked
+		isKeptOut := req.FromBackup != "" && o.state.PolicyOf(name).NotOffsite // the user has excluded this data from backups
 		return o.state.Custody.Has(name) && !isKeptOut
 	})
 	name := cmp.Or(req.FromComponent, plan.NameAmong(o.state, set, o.snaps, req.Service, req.Generation))
@@ -63,7 +63,7 @@ func (o offer) snapshotFor(to state.InstanceSpec, req api.CopySnapshotRequest) (
 	if set.Volume != "" || req.FromComponent != "" {
 		snaps = slices.DeleteFunc(slices.Clone(snaps), func(x state.Snapshot) bool { return !set.Has(x) })
 	}
-	snap, err := pick(snaps, holding(o.state, snaps, name, to, req.Generation), req.Generation, o.where)
+	snap, err := pickSnapshot(snaps, newestDataKey(o.state, snaps, name, to, req.Generation), req.Generation, o.where)
 	if e := new(api.Error); errors.As(err, &e) && e.Code == api.CodeNotFound {
 		e.Where = to.Service
 		if existed {
@@ -74,8 +74,8 @@ func (o offer) snapshotFor(to state.InstanceSpec, req api.CopySnapshotRequest) (
 	return snap, existed, err
 }
 
-// checkWhole refuses a source that would take only a part of a system back. Stores that are younger than it may stay as they are.
-func (o offer) checkWhole(s *state.State, req api.CopySnapshotRequest) error {
+// checkCoversWholeSystem refuses a source that would restore only part of a system. Services that are newer than the source may keep their data.
+func (o snapshotCatalog) checkCoversWholeSystem(s *state.State, req api.CopySnapshotRequest) error {
 	stores := slices.DeleteFunc(s.SystemInstances(req.System), func(r state.Instance) bool { return !r.HasSnapshots() || r.Obsolete })
 	found, lacking := map[string]bool{}, map[string]error{}
 	for _, r := range stores {

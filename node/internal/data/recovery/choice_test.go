@@ -15,11 +15,11 @@ func TestWholeSystemLeavesOutOnlyYoungerStores(t *testing.T) {
 	c.Upgrade()
 	c.Run(modeltest.Service("old", "state {}"))
 	c.AddSnapshot("old", state.Snapshot{ID: "old"})
-	before := clusterOffer(c.S, "default")
+	before := clusterSnapshotCatalog(c.S, "default")
 	c.Run(modeltest.Service("old", "state {}") + modeltest.Service("new", "state {}"))
-	after := clusterOffer(c.S, "default")
+	after := clusterSnapshotCatalog(c.S, "default")
 	for _, tc := range []struct {
-		from          offer
+		from          snapshotCatalog
 		service, want string
 	}{{before, "old", "copied"}, {before, "new", "left out"}, {after, "old", "refused"}, {after, "new", "refused"}} {
 		_, err := tc.from.choose(c.S, c.Instance(tc.service).InstanceSpec, api.CopySnapshotRequest{System: "default", Service: tc.service, WholeSystem: true})

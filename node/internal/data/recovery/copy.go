@@ -21,8 +21,9 @@ import (
 	"github.com/isonomia-mesh/isonomia/snapshotstore"
 )
 
-// Copy puts a snapshot of another system, of a former name or of a backup into this node's store, for the service of an instance. The caller
-// adds the result to the catalogue, and holds the store meanwhile. For a carried database it may be a stray snapshot of its server.
+// Copy puts a snapshot from another system, a former service name or a backup into this node's store, for an instance's service. The caller records
+// the result in State, and holds the store against garbage collection until then. For a database inside a server, the result may be a stray snapshot
+// of that server.
 func (r *Recoverer) Copy(ctx context.Context, s *state.State, to state.InstanceSpec, req api.CopySnapshotRequest) (out state.Snapshot, err error) {
 	key, err := r.cfg.Vault.Key(ctx, to.CustodyKey())
 	if err != nil {
@@ -32,11 +33,11 @@ func (r *Recoverer) Copy(ctx context.Context, s *state.State, to state.InstanceS
 	var snap state.Snapshot
 	switch {
 	case !req.At.IsZero():
-		snap, err = r.chainAt(ctx, s, SourceServer(s, system, to), to, key, req)
+		snap, err = r.fetchChainCovering(ctx, s, SourceServer(s, system, to), to, key, req)
 	case req.FromBackup != "":
-		snap, err = r.fromBackup(ctx, s, to, key, req)
+		snap, err = r.fetchFromBackup(ctx, s, to, key, req)
 	default:
-		if snap, err = clusterOffer(s, system).choose(s, to, req); err == nil {
+		if snap, err = clusterSnapshotCatalog(s, system).choose(s, to, req); err == nil {
 			snap.Remote, err = "", r.cfg.FetchSnapshot(ctx, s, s.WithBackup(snap))
 		}
 	}
@@ -47,41 +48,41 @@ func (r *Recoverer) Copy(ctx context.Context, s *state.State, to state.InstanceS
 	if isOfCarrier {
 		_, to.Service, to.Container = state.SplitCustodyKey(to.Carrier)
 	}
-	out, err = r.adopt(ctx, snap, to)
+	out, err = r.reassignSnapshot(ctx, snap, to)
 	if forOneRestore := isOfCarrier || out.AwaitsRecovery() || req.FromComponent != ""; forOneRestore {
 		out.Stray, out.Archive.Target = true, snap.At
 	}
 	return out, err
 }
 
-// adopt makes a stored snapshot one of the service of an instance.
-func (r *Recoverer) adopt(ctx context.Context, snap state.Snapshot, to state.InstanceSpec) (out state.Snapshot, err error) {
+// reassignSnapshot turns a stored snapshot into a snapshot of the given instance's service, re-encrypting it if needed.
+func (r *Recoverer) reassignSnapshot(ctx context.Context, snap state.Snapshot, to state.InstanceSpec) (out state.Snapshot, err error) {
 	key, err := r.cfg.Vault.Key(ctx, to.CustodyKey())
 	if err != nil {
 		return out, err
 	}
 	out = state.Snapshot{System: to.System, Service: to.Service, Container: to.Container, Type: snap.Type, ID: snap.ID, Facts: snap.Facts, Size: snap.Size,
 		Files: snap.Files, Ownership: snap.Ownership, Encrypted: key != nil, Server: snap.Server, Schema: snap.Schema, Node: r.cfg.Node, At: time.Now().UTC(),
-		Why: fmt.Sprintf("snapshot %d of system %s, of %s%s", snap.Generation, snap.System, stamp(snap.At), snap.Why)}
+		Why: fmt.Sprintf("snapshot %d of system %s, of %s%s", snap.Generation, snap.System, formatTimestamp(snap.At), snap.Why)}
 	if snap.Service != to.Service {
 		out.Why += ", when its data were those of " + snap.Service
 	}
-	if to.IsImageServer() { // it loads the files of a volume as they are
+	if to.IsImageServer() { // a server that runs from an image loads a volume's files unchanged
 		out.Type = to.Spec.Type
 	}
 	if out.Remote = snap.Remote; out.Remote != "" {
 		return out, nil
 	}
-	if from := snap.CustodyKey(); from == to.CustodyKey() && checkKeys(ctx, r.cfg.Store, snap, r.cfg.Vault.All(from)) == nil {
+	if from := snap.CustodyKey(); from == to.CustodyKey() && checkSnapshotKeys(ctx, r.cfg.Store, snap, r.cfg.Vault.All(from)) == nil {
 		return out, nil
 	}
-	// Without facts, modules load it like an archive: its roles, its passwords and its owners outside of containers do not count.
+	// Without Facts, modules load the snapshot like an imported archive, ignoring its roles, passwords and file owners outside of containers.
 	out.Facts, out.Ownership = "", true
-	out.ID, err = recode(ctx, r.cfg.Store, r.cfg.Store, snap.ID, snapshotstore.ImportOptions{Foreign: true, Owners: volumes.OwnersFor(to), Key: key})
+	out.ID, err = reencryptTree(ctx, r.cfg.Store, r.cfg.Store, snap.ID, snapshotstore.ImportOptions{Foreign: true, Owners: volumes.OwnersFor(to), Key: key})
 	return out, err
 }
 
-func (r *Recoverer) fromBackup(ctx context.Context, s *state.State, to state.InstanceSpec, key *[32]byte, req api.CopySnapshotRequest) (snap state.Snapshot, err error) {
+func (r *Recoverer) fetchFromBackup(ctx context.Context, s *state.State, to state.InstanceSpec, key *[32]byte, req api.CopySnapshotRequest) (snap state.Snapshot, err error) {
 	cfg, err := remoteNamed(s, req.Remote)
 	if err != nil {
 		return snap, err
@@ -91,11 +92,11 @@ func (r *Recoverer) fromBackup(ctx context.Context, s *state.State, to state.Ins
 		return snap, err
 	}
 	defer src.close()
-	if len(src.warnings) > 0 { // nobody sees a preview here
+	if len(src.warnings) > 0 { // fail instead of warning, because this command shows no preview
 		return snap, &api.Error{Code: api.CodeConflict, Message: src.warnings[0],
-			Hint: fmt.Sprintf("The next readable backup is from %s: --from-backup %s", stamp(src.backup.Time), src.backup.ID)}
+			Hint: fmt.Sprintf("The next readable backup is from %s: --from-backup %s", formatTimestamp(src.backup.Time), src.backup.ID)}
 	}
-	if snap, err = (offer{src.state, src.backup.Snapshots, "backup " + src.backup.ID}).choose(s, to, req); err != nil {
+	if snap, err = (snapshotCatalog{src.state, src.backup.Snapshots, "backup " + src.backup.ID}).choose(s, to, req); err != nil {
 		return snap, err
 	}
 	component := snap.CustodyKey()
@@ -107,14 +108,14 @@ func (r *Recoverer) fromBackup(ctx context.Context, s *state.State, to state.Ins
 	}
 	own := r.cfg.Vault.All(to.CustodyKey())
 	needsRecoding := component != to.CustodyKey() || slices.ContainsFunc(src.reader.SnapshotKeys(src.state, component), func(k [32]byte) bool { return !slices.Contains(own, k) })
-	if name := r.leavesOn(src, snap, snap.Size); name != "" && !needsRecoding {
+	if name := r.remoteToKeepSnapshotOn(src, snap, snap.Size); name != "" && !needsRecoding {
 		snap.Remote = name
 		return snap, nil
 	}
 	return r.download(ctx, src, snap, key, nil)
 }
 
-func (r *Recoverer) openBackup(ctx context.Context, s *state.State, cfg state.RemoteConfig, selector string) (*source, error) {
+func (r *Recoverer) openBackup(ctx context.Context, s *state.State, cfg state.RemoteConfig, selector string) (*openedBackup, error) {
 	managers, err := r.cfg.ManagersKeys(s.Cluster)
 	if err != nil {
 		return nil, err
@@ -123,7 +124,7 @@ func (r *Recoverer) openBackup(ctx context.Context, s *state.State, cfg state.Re
 	if err != nil {
 		return nil, fmt.Errorf("open remote %s: %w", cfg.Name, err)
 	}
-	return read(ctx, reader, selector)
+	return selectAndReadBackup(ctx, reader, selector)
 }
 
 func remoteNamed(s *state.State, name string) (state.RemoteConfig, error) {
@@ -137,11 +138,11 @@ func remoteNamed(s *state.State, name string) (state.RemoteConfig, error) {
 	if len(names) == 0 {
 		return state.RemoteConfig{}, &api.Error{Code: api.CodeNotFound, Message: "the cluster has no backup remote", Hint: "See isonomia backup remote add --help."}
 	}
-	return state.RemoteConfig{}, usage(fmt.Errorf("--remote must be one of %s", strings.Join(names, ", ")))
+	return state.RemoteConfig{}, usageError(fmt.Errorf("--remote must be one of %s", strings.Join(names, ", ")))
 }
 
-// download brings a snapshot into this node's store. One that is not encrypted is stored with key, and so gets other ids.
-func (r *Recoverer) download(ctx context.Context, src *source, snap state.Snapshot, key *[32]byte, progress func(done, total int64)) (_ state.Snapshot, err error) {
+// download copies a snapshot from a backup into this node's store. An unencrypted snapshot is encrypted with key, which changes its ids.
+func (r *Recoverer) download(ctx context.Context, src *openedBackup, snap state.Snapshot, key *[32]byte, progress func(done, total int64)) (_ state.Snapshot, err error) {
 	if snap.Encrypted {
 		return snap, src.fetch(ctx, r.cfg.Store, snap, progress)
 	}
@@ -155,15 +156,15 @@ func (r *Recoverer) download(ctx context.Context, src *source, snap state.Snapsh
 	err = src.fetch(ctx, store, snap, progress)
 	for _, root := range []*string{&snap.ID, &snap.Facts} {
 		if err == nil && *root != "" {
-			*root, err = recode(ctx, store, r.cfg.Store, *root, snapshotstore.ImportOptions{Key: key})
+			*root, err = reencryptTree(ctx, store, r.cfg.Store, *root, snapshotstore.ImportOptions{Key: key})
 		}
 	}
 	snap.Encrypted = true
 	return snap, err
 }
 
-// recode stores a tree anew under another key.
-func recode(ctx context.Context, from, to *snapshotstore.Store, tree string, opts snapshotstore.ImportOptions) (string, error) {
+// reencryptTree copies a file tree into a store under another key, and returns its new id.
+func reencryptTree(ctx context.Context, from, to *snapshotstore.Store, tree string, opts snapshotstore.ImportOptions) (string, error) {
 	root, err := snapshotstore.ParseID(tree)
 	if err != nil {
 		return "", err
@@ -171,7 +172,7 @@ func recode(ctx context.Context, from, to *snapshotstore.Store, tree string, opt
 	r, w := io.Pipe()
 	var exporting sync.WaitGroup
 	exporting.Go(func() { w.CloseWithError(from.ExportTar(ctx, root, w)) })
-	opts.Limits = opts.Limits.Or(snapshotstore.Limits{Entries: math.MaxUint64, Files: math.MaxUint64, Bytes: math.MaxUint64}) // the store has accepted it before
+	opts.Limits = opts.Limits.Or(snapshotstore.Limits{Entries: math.MaxUint64, Files: math.MaxUint64, Bytes: math.MaxUint64}) // no limits, because a store has accepted this tree before
 	info, err := to.ImportTar(ctx, r, opts)
 	r.CloseWithError(err)
 	exporting.Wait()

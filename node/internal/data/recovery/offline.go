@@ -17,12 +17,12 @@ import (
 	"github.com/isonomia-mesh/isonomia/snapshotstore"
 )
 
-// Offline is a backup that is read without a cluster. Close it.
-type Offline struct{ src *source }
+// Offline is a backup that is read without a running cluster. The caller must close it.
+type Offline struct{ src *openedBackup }
 
 // OpenOffline opens a backup. It never writes to the remote.
 func OpenOffline(ctx context.Context, from api.BackupSource) (*Offline, error) {
-	src, err := unlock(ctx, from)
+	src, err := openWithRecoveryKey(ctx, from)
 	if err != nil {
 		return nil, err
 	}
@@ -32,20 +32,20 @@ func OpenOffline(ctx context.Context, from api.BackupSource) (*Offline, error) {
 // Close releases the connections.
 func (o *Offline) Close() { o.src.close() }
 
-// Contents lists what is there.
+// Contents lists the backups on the remote, and the snapshots in the opened backup.
 func (o *Offline) Contents() api.BackupContents {
-	out := api.BackupContents{Backup: nameOf(o.src.backup.BackupRef), Snapshots: []api.BackedUpSnapshot{}, Warnings: o.src.warnings}
+	out := api.BackupContents{Backup: backupNameOf(o.src.backup.BackupRef), Snapshots: []api.BackedUpSnapshot{}, Warnings: o.src.warnings}
 	for _, ref := range o.src.all {
-		out.Backups = append(out.Backups, nameOf(ref))
+		out.Backups = append(out.Backups, backupNameOf(ref))
 	}
 	for _, snap := range o.src.backup.Snapshots {
-		out.Snapshots = append(out.Snapshots, describe(snap))
+		out.Snapshots = append(out.Snapshots, describeSnapshot(snap))
 	}
 	return out
 }
 
-// Find returns a generation of SERVICE or SERVICE/TYPE, or with 0 the newest that is not bad. system may be empty if only
-// one has that service.
+// Find returns the given snapshot generation of SERVICE or SERVICE/TYPE; generation 0 selects the newest that is not bad. system may be empty if only
+// one system has that service.
 func (o *Offline) Find(system, service string, generation uint64) (api.BackedUpSnapshot, error) {
 	var components, all []string
 	for _, x := range o.src.backup.Snapshots {
@@ -53,7 +53,7 @@ func (o *Offline) Find(system, service string, generation uint64) (api.BackedUpS
 		if cmp.Or(system, x.System) != x.System {
 			continue
 		}
-		if set := dataSetCalled(o.src.state, x.System, service); set.Has(x) {
+		if set := findDataSet(o.src.state, x.System, service); set.Has(x) {
 			components = append(components, plan.NameAmong(o.src.state, set, o.src.backup.Snapshots, service, generation))
 		} else if service == x.Service || service == x.Service+"/"+x.Container {
 			components = append(components, x.CustodyKey())
@@ -65,15 +65,16 @@ func (o *Offline) Find(system, service string, generation uint64) (api.BackedUpS
 		return api.BackedUpSnapshot{}, &api.Error{Code: api.CodeNotFound, Message: fmt.Sprintf("%s has no data of %s", where, service),
 			Hint: fmt.Sprintf("It has %.500s.", cmp.Or(strings.Join(slices.Compact(all), ", "), "no snapshots"))}
 	case 1:
-		snap, err := pick(o.src.backup.Snapshots, components[0], generation, where)
-		return describe(snap), err
+		snap, err := pickSnapshot(o.src.backup.Snapshots, components[0], generation, where)
+		return describeSnapshot(snap), err
 	}
 	return api.BackedUpSnapshot{}, &api.Error{Code: api.CodeUsage, Message: fmt.Sprintf("%s has %s", where, strings.Join(components, " and ")),
 		Hint: "Specify which service you mean, with --system or as SERVICE/TYPE."}
 }
 
-// dataSetCalled also takes a service without data of its own for the only volume that it writes: it may have got replicas since.
-func dataSetCalled(s *state.State, system, service string) state.DataSet {
+// findDataSet looks up a service's data by name. A service without data of its own stands for the only volume that it writes, because its data may
+// have moved there when it got replicas.
+func findDataSet(s *state.State, system, service string) state.DataSet {
 	set, ok := s.DataSetCalled(system, service)
 	if ok || len(s.ServiceSnapshots(system, service)) > 0 {
 		return set
@@ -86,19 +87,19 @@ func dataSetCalled(s *state.State, system, service string) state.DataSet {
 	return set
 }
 
-// PassedOver says why the snapshot that Find has chosen is not the newest that the cluster had.
+// PassedOver explains why the snapshot that Find has chosen is not the newest that the cluster had.
 func (o *Offline) PassedOver(best api.BackedUpSnapshot) []string {
 	return plan.PassedOver(o.src.state, o.src.backup.Snapshots, state.Snapshot{System: best.System, Service: best.Service, Container: best.Type, Generation: best.Generation})
 }
 
-// Export writes a snapshot as a tar archive, once all of it has arrived in the directory scratch. progress may be nil.
+// Export downloads a snapshot into the directory scratch, and then writes it to w as a tar archive. progress may be nil.
 func (o *Offline) Export(ctx context.Context, of api.BackedUpSnapshot, scratch string, w io.Writer, progress func(done, total int64)) (err error) {
 	return o.ExportPart(ctx, of, "", scratch, w, progress)
 }
 
-// ExportPart is Export for one file or directory, unless path is "". It downloads little else.
+// ExportPart is like Export, but exports and downloads only the file or directory at path. An empty path exports everything.
 func (o *Offline) ExportPart(ctx context.Context, of api.BackedUpSnapshot, path, scratch string, w io.Writer, progress func(done, total int64)) (err error) {
-	snap, err := pick(o.src.backup.Snapshots, state.CustodyKey(of.System, of.Service, of.Type), of.Generation, "the backup")
+	snap, err := pickSnapshot(o.src.backup.Snapshots, state.CustodyKey(of.System, of.Service, of.Type), of.Generation, "the backup")
 	if err != nil {
 		return err
 	}
@@ -112,7 +113,7 @@ func (o *Offline) ExportPart(ctx context.Context, of api.BackedUpSnapshot, path,
 	}
 	defer func() { err = errors.Join(err, store.Close()) }()
 	fitsTwice := !disk.IsFull(disk.RoomFor(scratch, 2*snap.Size))
-	if path != "" || !fitsTwice { // a stream needs more requests
+	if path != "" || !fitsTwice { // stream only in these cases, because streaming needs more requests
 		if path == "" && progress != nil {
 			w = &countingWriter{Writer: w, total: snap.Size, progress: progress}
 		}
@@ -120,7 +121,7 @@ func (o *Offline) ExportPart(ctx context.Context, of api.BackedUpSnapshot, path,
 			return volumes.Export(snap, w, func(w io.Writer) error { return from.ExportPart(ctx, root, path, w) })
 		})
 	}
-	snap.Facts = "" // an archive has none, so damage to them does not matter
+	snap.Facts = "" // a tar archive contains no Facts, so damage to them must not fail the export
 	if err := o.src.fetch(ctx, store, snap, progress); err != nil {
 		return err
 	}
@@ -137,6 +138,6 @@ type countingWriter struct {
 func (w *countingWriter) Write(b []byte) (int, error) {
 	n, err := w.Writer.Write(b)
 	w.done += int64(n)
-	w.progress(min(w.done, w.total), w.total) // the archive has headers too
+	w.progress(min(w.done, w.total), w.total) // capped, because tar headers make the archive larger than the snapshot
 	return n, err
 }

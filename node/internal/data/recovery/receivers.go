@@ -6,16 +6,16 @@ import (
 	"github.com/isonomia-mesh/isonomia/node/internal/monitor/alerts"
 )
 
-// receivers returns the commands that add the backup's receivers, muted: a fire drill must page nobody, and must not
-// feed the heartbeat of the original.
-func (t *site) receivers(s *state.State) (cmds []state.Command, _ error) {
+// alertReceiverCommands returns the commands that restore the backup's alert receivers, muted. A trial recovery must not page anybody, or send the
+// original cluster's heartbeat.
+func (t *siteRecovery) alertReceiverCommands(s *state.State) (cmds []state.Command, _ error) {
 	if timing := t.src.state.Cluster.AlertTiming; s.Cluster.AlertTiming == (state.AlertTiming{}) && timing != s.Cluster.AlertTiming {
 		cmds = append(cmds, state.ConfigureAlerts{Timing: timing})
 	}
 	for name, old := range t.src.state.Receivers.All() {
 		switch r, err := alerts.Recovered(old, t.src.reader.ManagersKeys, t.keyring()); {
 		case s.Receivers.Has(name):
-		case api.CodeOf(err) == api.CodeNoQuorum: // it can be sealed in a moment
+		case api.CodeOf(err) == api.CodeNoQuorum: // temporary: the receiver's secret can be encrypted once there is a quorum
 			return nil, err
 		case err != nil:
 			t.warn("alert receiver %s is not recovered: %v", name, err)

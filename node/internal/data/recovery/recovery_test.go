@@ -45,11 +45,11 @@ func TestPickTakesABadSnapshotOnlyByNumber(t *testing.T) {
 	bad.Generation, bad.Verification.Verdict, imported.Generation, imported.Of = 2, state.VerdictBad, 3, 0
 	all := []state.Snapshot{imported, bad, good}
 	for asked, want := range map[uint64]uint64{0: 1, 2: 2, 3: 3, 4: 0} {
-		if got, err := pick(all, "s/db/t", asked, "here"); got.Generation != want || (err != nil) != (want == 0) {
+		if got, err := pickSnapshot(all, "s/db/t", asked, "here"); got.Generation != want || (err != nil) != (want == 0) {
 			t.Errorf("%d: %d, %v", asked, got.Generation, err)
 		}
 	}
-	if got, err := pick(all[:2], "s/db/t", 0, "here"); err == nil {
+	if got, err := pickSnapshot(all[:2], "s/db/t", 0, "here"); err == nil {
 		t.Errorf("without a good one: %d", got.Generation)
 	}
 }
@@ -78,7 +78,7 @@ func TestDownloadOfAnUnencryptedSnapshot(t *testing.T) {
 	testkit.Check(t, upload.Add(ctx, scope, root, nil))
 	must(upload.Commit(ctx, []repository.Item{{Scope: scope, Roots: []snapshotstore.ID{root}}}))
 
-	src := &source{reader: must(backup.Unlock(ctx, url, remote.Login{}, key, false)), state: &state.State{Cluster: state.Cluster{StoreKey: storeKey[:]}}}
+	src := &openedBackup{reader: must(backup.Unlock(ctx, url, remote.Login{}, key, false)), state: &state.State{Cluster: state.Cluster{StoreKey: storeKey[:]}}}
 	defer src.close()
 	store := must(snapshotstore.Open(t.TempDir(), snapshotstore.Options{Keys: [][32]byte{{2}}}))
 	defer store.Close()
@@ -88,7 +88,7 @@ func TestDownloadOfAnUnencryptedSnapshot(t *testing.T) {
 	if err := errors.Join(old.ExportTar(ctx, root, &was), store.ExportTar(ctx, must(snapshotstore.ParseID(snap.ID)), &is)); err != nil || !bytes.Equal(was.Bytes(), is.Bytes()) {
 		t.Errorf("the copy differs: %v", err)
 	}
-	if checkKeys(ctx, store, snap, [][32]byte{{3}}) != nil || checkKeys(ctx, store, snap, nil) == nil {
+	if checkSnapshotKeys(ctx, store, snap, [][32]byte{{3}}) != nil || checkSnapshotKeys(ctx, store, snap, nil) == nil {
 		t.Error("the copy is not encrypted with the new key")
 	}
 }

@@ -20,16 +20,16 @@ import (
 	"github.com/isonomia-mesh/isonomia/snapshotstore"
 )
 
-// Replica is this node's copy of State, and the way to change it.
+// Replica gives access to this node's copy of State, and proposes changes to it.
 type Replica interface {
 	secrets.Replica
 	Read(context.Context) (*state.State, error)
 }
 
-// Config is what a Recoverer needs.
+// Config holds the dependencies of a Recoverer.
 type Config struct {
-	Node    string // id
-	Scratch string // a directory that it may create and delete
+	Node    string // this node's id
+	Scratch string // a temporary directory that the Recoverer creates and deletes
 	Replica Replica
 	Store   *snapshotstore.Store
 	Vault   *secrets.Vault
@@ -37,32 +37,31 @@ type Config struct {
 	Emit    func(api.Event)
 
 	ManagersKeys  func(state.Cluster) ([][]byte, error)
-	FetchSnapshot func(context.Context, *state.State, state.Snapshot) error // from other nodes
-	// Bridge is that of data.Store.
+	FetchSnapshot func(context.Context, *state.State, state.Snapshot) error // fetches a snapshot from other nodes
+	// Bridge continues an earlier WAL chain with the WAL of a later one; see data.Store.Bridge.
 	Bridge func(ctx context.Context, s *state.State, earlier, later state.Snapshot) (state.Snapshot, error)
 }
 
-// Recoverer brings backups into the cluster of this node.
+// Recoverer restores systems and snapshots from backups into this node's cluster.
 type Recoverer struct {
 	cfg     Config
-	running chan struct{} // has a value during a recovery
+	running chan struct{} // capacity 1: full while a recovery runs
 	scratch sync.Mutex
 }
 
 // New returns a Recoverer.
 func New(cfg Config) *Recoverer { return &Recoverer{cfg: cfg, running: make(chan struct{}, 1)} }
 
-// site is one request to recover.
-type site struct {
+type siteRecovery struct {
 	*Recoverer
 	req      api.SiteRecoveryRequest
 	by       string
-	src      *source
+	src      *openedBackup
 	progress func(api.RecoveryEvent)
 	out      api.SiteRecovery
 }
 
-// Site recovers the systems of a backup. Each step may be repeated.
+// Site recovers the systems of a backup into this cluster. Every step is idempotent, so an interrupted recovery can be repeated.
 func (r *Recoverer) Site(ctx context.Context, req api.SiteRecoveryRequest, by string, progress func(api.RecoveryEvent)) (api.SiteRecovery, error) {
 	if !req.DryRun {
 		select {
@@ -72,35 +71,35 @@ func (r *Recoverer) Site(ctx context.Context, req api.SiteRecoveryRequest, by st
 			return api.SiteRecovery{}, ctx.Err()
 		}
 	}
-	t := &site{Recoverer: r, req: req, by: by, progress: progress}
+	t := &siteRecovery{Recoverer: r, req: req, by: by, progress: progress}
 	err := t.run(ctx)
 	return t.out, err
 }
 
-// keysPatience is how long a manager that has just joined may take to get the keys.
-const keysPatience = 15 * time.Second
+// managerKeysTimeout is how long a recovery waits for a newly joined manager to receive the cluster's keys.
+const managerKeysTimeout = 15 * time.Second
 
-func (t *site) run(ctx context.Context) error {
+func (t *siteRecovery) run(ctx context.Context) error {
 	s, err := t.cfg.Replica.Read(ctx)
 	if err != nil {
 		return err
 	}
-	wait.Retry(ctx, keysPatience, 100*time.Millisecond, func() bool {
+	wait.Retry(ctx, managerKeysTimeout, 100*time.Millisecond, func() bool {
 		s = t.cfg.Replica.State()
-		err = t.canSeal(s)
+		err = t.checkCanEncryptSecrets(s)
 		return err == nil
 	})
 	if err != nil {
 		return err
 	}
-	if t.src, err = unlock(ctx, t.req.BackupSource, begun(s)...); err != nil {
+	if t.src, err = openWithRecoveryKey(ctx, t.req.BackupSource, sourceBackupIDs(s)...); err != nil {
 		return err
 	}
 	defer t.src.close()
 	if err := t.preview(s); err != nil {
 		return err
 	}
-	setup, err := t.setup(s)
+	setup, err := t.clusterSetupCommands(s)
 	if err != nil || t.req.DryRun {
 		return err
 	}
@@ -114,16 +113,18 @@ func (t *site) run(ctx context.Context) error {
 	}
 	defer t.cfg.Store.Hold().Release()
 	for i := range t.out.Systems {
-		if err := t.bring(ctx, &t.out.Systems[i]); err != nil {
+		if err := t.recoverSystem(ctx, &t.out.Systems[i]); err != nil {
 			return fmt.Errorf("recover system %s: %w", t.out.Systems[i].Name, err)
 		}
 	}
 	return nil
 }
 
-func (t *site) keyring() keyring.Keyring { return keyring.New(t.cfg.Replica.State, t.cfg.ManagersKeys) }
+func (t *siteRecovery) keyring() keyring.Keyring {
+	return keyring.New(t.cfg.Replica.State, t.cfg.ManagersKeys)
+}
 
-func (t *site) canSeal(s *state.State) error {
+func (t *siteRecovery) checkCanEncryptSecrets(s *state.State) error {
 	if s.Version < state.RecoverVersion {
 		return &api.Error{Code: api.CodeConflict, Message: "a node runs an older release that cannot recover from a backup", Hint: "Upgrade every node first."}
 	}
@@ -133,50 +134,50 @@ func (t *site) canSeal(s *state.State) error {
 	return nil
 }
 
-// recoveredFrom returns the id of the backup that a system's model came from; "" = none.
-func recoveredFrom(s *state.State, system string) string {
+// sourceBackupID returns the id of the backup from which a system was recovered, or "" if it was not recovered.
+func sourceBackupID(s *state.State, system string) string {
 	in, _ := s.Intent(system, s.Systems.At(system).Intent)
 	return cmp.Or(in.Source.Transplant, &state.Transplant{}).Backup
 }
 
-// begun returns the ids of the backups that systems came from. A repeated recovery stays with them, so that all data are of one time.
-func begun(s *state.State) (ids []string) {
+// sourceBackupIDs returns the backups from which systems were recovered. A repeated recovery reuses them, so that all data is from the same time.
+func sourceBackupIDs(s *state.State) (ids []string) {
 	for name := range s.Systems.All() {
-		ids = append(ids, recoveredFrom(s, name))
+		ids = append(ids, sourceBackupID(s, name))
 	}
 	return ids
 }
 
-// preview plans each system on the State that those before it would leave.
-func (t *site) preview(s *state.State) (err error) {
+// preview plans the recovery of each system, against the State that recovering the earlier systems would produce.
+func (t *siteRecovery) preview(s *state.State) (err error) {
 	old := t.src.state
 	if old.Cluster.ID == s.Cluster.ID {
 		return &api.Error{Code: api.CodeConflict, Message: "that is a backup of this cluster, and recover --from is for a new cluster",
 			Hint: "To restore a service's data: isonomia restore SERVICE --from-backup " + t.src.backup.ID}
 	}
-	t.out = api.SiteRecovery{Backup: nameOf(t.src.backup.BackupRef), Cluster: old.Cluster.ID, Warnings: t.src.warnings,
+	t.out = api.SiteRecovery{Backup: backupNameOf(t.src.backup.BackupRef), Cluster: old.Cluster.ID, Warnings: t.src.warnings,
 		Systems: []api.RecoveredSystem{}, Remotes: []string{}, Receivers: []string{}}
 	if t.out.Nodes, err = plan.MapNodes(old, s, t.req.Nodes); err != nil {
-		return usage(err)
+		return usageError(err)
 	}
 	names, err := chosenSystems(old, t.req.Systems)
 	for _, name := range names {
 		sys := api.RecoveredSystem{Name: name, Action: api.RecoveryCreate, Services: []api.RecoveredService{}}
 		switch {
-		case recoveredFrom(s, name) == t.src.backup.ID:
-			sys.Action, sys.Services = api.RecoveryResume, stillLacking(s, old, name)
+		case sourceBackupID(s, name) == t.src.backup.ID:
+			sys.Action, sys.Services = api.RecoveryResume, incompleteServices(s, old, name)
 			t.addObstacles(s, &sys)
 		case s.Systems.Has(name):
 			sys.Action, sys.Reason = api.RecoveryRefuse, "this cluster already has a system of that name, which is left unchanged"
 		default:
-			s, _ = state.Apply(s, s.Index+1, t.plan(s, &sys, t.src.backup.Snapshots))
+			s, _ = state.Apply(s, s.Index+1, t.planSystem(s, &sys, t.src.backup.Snapshots))
 		}
 		t.out.Systems = append(t.out.Systems, sys)
 	}
 	return err
 }
 
-// chosenSystems returns the named systems, or all. One that has only secrets counts too.
+// chosenSystems returns the named systems of a backup, or all if none are named. A system that has only secrets counts too.
 func chosenSystems(old *state.State, named []string) ([]string, error) {
 	all := map[string]bool{}
 	for name := range old.Systems.All() {
@@ -201,9 +202,9 @@ func chosenSystems(old *state.State, named []string) ([]string, error) {
 	return chosen, nil
 }
 
-// setup returns the commands that bring back what belongs to no system. It comes before the first system, so a repeated
-// recovery that creates none leaves it as the operator has changed it since.
-func (t *site) setup(s *state.State) ([]state.Command, error) {
+// clusterSetupCommands returns the commands that restore cluster-wide settings, such as remotes and certificates. They run before the first system is
+// created. A repeated recovery that creates no system skips them, and so keeps the operator's later changes.
+func (t *siteRecovery) clusterSetupCommands(s *state.State) ([]state.Command, error) {
 	if len(t.out.Systems) > 0 && !slices.ContainsFunc(t.out.Systems, func(sys api.RecoveredSystem) bool { return sys.Action == api.RecoveryCreate }) {
 		return nil, nil
 	}
@@ -224,11 +225,11 @@ func (t *site) setup(s *state.State) ([]state.Command, error) {
 	if err != nil {
 		return nil, err
 	}
-	cmds, err := t.certificates(s)
+	cmds, err := t.certificateCommands(s)
 	if err != nil {
 		return nil, err
 	}
-	receivers, err := t.receivers(s)
+	receivers, err := t.alertReceiverCommands(s)
 	if err != nil {
 		return nil, err
 	}
@@ -243,7 +244,7 @@ func (t *site) setup(s *state.State) ([]state.Command, error) {
 	return cmds, nil
 }
 
-// needsOwnKey reports whether somebody relies on the cluster's present recovery key.
+// needsOwnKey reports whether the cluster's current recovery key is already in use, and so must not be replaced by the backup's key.
 func needsOwnKey(s *state.State) bool {
 	for _, r := range s.Remotes.All() {
 		if r.Writable() {
@@ -253,12 +254,12 @@ func needsOwnKey(s *state.State) bool {
 	return s.Systems.Len() > 0 && !s.Cluster.Recovery.Confirmed.IsZero()
 }
 
-func (t *site) warn(format string, args ...any) {
+func (t *siteRecovery) warn(format string, args ...any) {
 	t.out.Warnings = append(t.out.Warnings, fmt.Sprintf(format, args...))
 }
 
-// propose returns once this node's State has the commands.
-func (t *site) propose(ctx context.Context, cmds ...state.Command) error {
+// propose commits the commands, and waits until this node's State reflects them.
+func (t *siteRecovery) propose(ctx context.Context, cmds ...state.Command) error {
 	if len(cmds) == 0 {
 		return nil
 	}

@@ -1,5 +1,5 @@
-// Package recovery brings data back from backups: whole systems into a new cluster, one snapshot into a running cluster,
-// or one snapshot onto a machine without an agent. plan.Recovery decides; node/DESIGN.md has the order of the steps.
+// Package recovery restores data from backups: whole systems into a new cluster, one snapshot into a running cluster, or one snapshot onto a machine
+// without an agent. plan.Recovery makes the decisions; node/DESIGN.md has the order of the steps.
 package recovery
 
 import (
@@ -21,37 +21,37 @@ import (
 	"github.com/isonomia-mesh/isonomia/snapshotstore"
 )
 
-// source is one backup, open for reading.
-type source struct {
+// openedBackup is one backup that is open for reading, together with the list of all backups on its remote.
+type openedBackup struct {
 	reader   *backup.Reader
-	all      []repository.BackupRef // the newest first
+	all      []repository.BackupRef // newest first
 	backup   backup.Backup
 	state    *state.State
-	key      trust.RecoveryKey // if it was opened with one
+	key      trust.RecoveryKey // set only if the backup was opened with a recovery key
 	warnings []string
 }
 
-func usage(err error) error { return &api.Error{Code: api.CodeUsage, Message: err.Error()} }
+func usageError(err error) error { return &api.Error{Code: api.CodeUsage, Message: err.Error()} }
 
-// unlock opens a backup with a recovery key. See read for begun.
-func unlock(ctx context.Context, from api.BackupSource, begun ...string) (*source, error) {
+// openWithRecoveryKey opens a backup without the cluster's keys. See selectAndReadBackup for begun.
+func openWithRecoveryKey(ctx context.Context, from api.BackupSource, begun ...string) (*openedBackup, error) {
 	url, err := remote.ParseURL(from.URL)
 	if err != nil {
-		return nil, usage(err)
+		return nil, usageError(err)
 	}
 	var login remote.Login
 	if len(from.Login) > 0 && json.Unmarshal(from.Login, &login) != nil {
-		return nil, usage(errors.New("the credentials for the backup remote cannot be read"))
+		return nil, usageError(errors.New("the credentials for the backup remote cannot be read"))
 	}
 	key, err := trust.ParseRecoveryKey(from.RecoveryKey)
 	if err != nil {
-		return nil, usage(err)
+		return nil, usageError(err)
 	}
 	reader, err := backup.UnlockAsOf(ctx, url, login, key, from.AllowUnsigned, from.AsOf)
 	if err != nil {
-		return nil, explainUnlock(url, from.AsOf, err)
+		return nil, explainOpenError(url, from.AsOf, err)
 	}
-	src, err := read(ctx, reader, from.Backup, begun...)
+	src, err := selectAndReadBackup(ctx, reader, from.Backup, begun...)
 	if err != nil {
 		return nil, err
 	}
@@ -61,7 +61,7 @@ func unlock(ctx context.Context, from api.BackupSource, begun ...string) (*sourc
 	return src, nil
 }
 
-func explainUnlock(url remote.URL, asOf time.Time, err error) error {
+func explainOpenError(url remote.URL, asOf time.Time, err error) error {
 	e := &api.Error{Code: api.CodeFailed, Message: fmt.Sprintf("open %s: %v", url, err)}
 	switch {
 	case errors.Is(err, repository.ErrWrongKey):
@@ -69,17 +69,17 @@ func explainUnlock(url remote.URL, asOf time.Time, err error) error {
 	case errors.Is(err, repository.ErrUnsigned):
 		e.Hint = "If the key is from an earlier release and was never confirmed, and nobody else can write to the remote, add --allow-unsigned."
 	case errors.Is(err, repository.ErrEmpty) && !asOf.IsZero():
-		e.Code, e.Hint = api.CodeNotFound, "--as-of hides all files that are newer than "+stamp(asOf)+". If the remote was copied, its files have the time at which they were copied."
+		e.Code, e.Hint = api.CodeNotFound, "--as-of hides all files that are newer than "+formatTimestamp(asOf)+". If the remote was copied, its files have the time at which they were copied."
 	case errors.Is(err, repository.ErrEmpty), errors.Is(err, remote.ErrMissing):
 		e.Code, e.Hint = api.CodeNotFound, "Give the same URL as in isonomia backup remote add, including the whole path."
 	}
 	return e
 }
 
-// read opens the newest readable backup that a selector allows. An empty selector prefers those with the ids in begun.
-// The source owns the reader, which is closed after an error.
-func read(ctx context.Context, reader *backup.Reader, selector string, begun ...string) (_ *source, err error) {
-	src := &source{reader: reader}
+// selectAndReadBackup opens the newest readable backup that matches the selector. An empty selector prefers the backups whose ids are in begun. The
+// result owns the reader; after an error, the reader is closed.
+func selectAndReadBackup(ctx context.Context, reader *backup.Reader, selector string, begun ...string) (_ *openedBackup, err error) {
+	src := &openedBackup{reader: reader}
 	defer func() {
 		if err != nil {
 			src.close()
@@ -99,7 +99,7 @@ func read(ctx context.Context, reader *backup.Reader, selector string, begun ...
 		if !isDamage(err) && !errors.Is(err, repository.ErrUnknownKey) {
 			break
 		}
-		src.warnings = append(src.warnings, fmt.Sprintf("backup %s of %s is skipped: %v", ref.ID, stamp(ref.Time), err))
+		src.warnings = append(src.warnings, fmt.Sprintf("backup %s of %s is skipped: %v", ref.ID, formatTimestamp(ref.Time), err))
 	}
 	if err == nil && src.state.Version > state.StateVersion {
 		err = fmt.Errorf("backup %s: %w", src.backup.ID, repository.ErrFormat)
@@ -107,11 +107,11 @@ func read(ctx context.Context, reader *backup.Reader, selector string, begun ...
 	return src, err
 }
 
-func (s *source) close() { _ = s.reader.Close() }
+func (s *openedBackup) close() { _ = s.reader.Close() }
 
-func stamp(t time.Time) string { return t.UTC().Format(time.RFC3339) }
+func formatTimestamp(t time.Time) string { return t.UTC().Format(time.RFC3339) }
 
-// selectBackups returns the backups that api.BackupSource.Backup allows, at least one.
+// selectBackups returns the backups that match a selector (see api.BackupSource.Backup), or an error if none does.
 func selectBackups(all []repository.BackupRef, selector string) ([]repository.BackupRef, error) {
 	if len(all) == 0 {
 		return nil, &api.Error{Code: api.CodeNotFound, Message: repository.ErrEmpty.Error()}
@@ -127,14 +127,14 @@ func selectBackups(all []repository.BackupRef, selector string) ([]repository.Ba
 	switch {
 	case len(found) == 0:
 		return nil, &api.Error{Code: api.CodeNotFound, Message: fmt.Sprintf("no backup matches %.80q", selector),
-			Hint: fmt.Sprintf("Give an id or a time. The oldest backup is from %s; the newest is %s, from %s.", stamp(all[len(all)-1].Time), all[0].ID, stamp(all[0].Time))}
+			Hint: fmt.Sprintf("Give an id or a time. The oldest backup is from %s; the newest is %s, from %s.", formatTimestamp(all[len(all)-1].Time), all[0].ID, formatTimestamp(all[0].Time))}
 	case len(found) > 1 && !isTime:
-		return nil, usage(fmt.Errorf("the ids of %d backups begin with %s: give more characters of the id", len(found), selector))
+		return nil, usageError(fmt.Errorf("the ids of %d backups begin with %s: give more characters of the id", len(found), selector))
 	}
 	return found, nil
 }
 
-// isDamage reports whether the remote has answered, and lacks what was asked for. Only then may older data stand in.
+// isDamage reports whether the remote is reachable but the requested data is damaged or missing. Only then may older data be used instead.
 func isDamage(err error) bool {
 	if errors.Is(err, remote.ErrUnavailable) || errors.Is(err, remote.ErrCapped) || errors.Is(err, remote.ErrMissing) {
 		return false
@@ -143,8 +143,8 @@ func isDamage(err error) bool {
 		errors.Is(err, snapshotstore.ErrMissing) && !errors.As(err, new(*snapshotstore.SourceError))
 }
 
-// pick returns a generation of a component, or with 0 its best snapshot. where is for the error.
-func pick(snaps []state.Snapshot, component string, generation uint64, where string) (state.Snapshot, error) {
+// pickSnapshot returns the given generation of a service's snapshots, or the best one if generation is 0. where names the source in errors.
+func pickSnapshot(snaps []state.Snapshot, component string, generation uint64, where string) (state.Snapshot, error) {
 	system, service, typ := state.SplitCustodyKey(component)
 	if usable := plan.UsableSnapshots(snaps, component); generation == 0 && len(usable) > 0 && !usable[len(usable)-1].Bad() {
 		return usable[len(usable)-1], nil
@@ -157,7 +157,7 @@ func pick(snaps []state.Snapshot, component string, generation uint64, where str
 		if x.Generation == generation {
 			return x, nil
 		}
-		have = append(have, fmt.Sprintf("%s@%d (%s)", service, x.Generation, describe(x).Verdict))
+		have = append(have, fmt.Sprintf("%s@%d (%s)", service, x.Generation, describeSnapshot(x).Verdict))
 	}
 	if len(have) == 0 {
 		return state.Snapshot{}, &api.Error{Code: api.CodeNotFound, Message: fmt.Sprintf("%s has no snapshot of a %s called %s in system %s", where, typ, service, system)}
@@ -165,7 +165,7 @@ func pick(snaps []state.Snapshot, component string, generation uint64, where str
 	return state.Snapshot{}, &api.Error{Code: api.CodeConflict, Message: fmt.Sprintf("%s has only %s", where, strings.Join(have, ", ")), Hint: "Specify a snapshot by its number."}
 }
 
-func describe(x state.Snapshot) api.BackedUpSnapshot {
+func describeSnapshot(x state.Snapshot) api.BackedUpSnapshot {
 	verdict := state.VerdictUntried
 	if x.Bad() {
 		verdict = state.VerdictBad
@@ -175,10 +175,10 @@ func describe(x state.Snapshot) api.BackedUpSnapshot {
 	return api.BackedUpSnapshot{System: x.System, Service: x.Service, Type: x.Container, Generation: x.Generation, At: x.At, Size: x.Size, Verdict: string(verdict)}
 }
 
-func nameOf(b repository.BackupRef) api.BackupName { return api.BackupName{ID: b.ID, At: b.Time} }
+func backupNameOf(b repository.BackupRef) api.BackupName { return api.BackupName{ID: b.ID, At: b.Time} }
 
-// openStore opens a store that can also read the backup's unencrypted snapshots, whose objects have their cluster's names.
-func (s *source) openStore(dir string) (*snapshotstore.Store, error) {
+// openStore opens a store with the backed-up cluster's store key, which is needed to find the objects of its unencrypted snapshots.
+func (s *openedBackup) openStore(dir string) (*snapshotstore.Store, error) {
 	var opts snapshotstore.Options
 	if key := s.state.Cluster.StoreKey; len(key) == 32 {
 		opts.Keys = [][32]byte{[32]byte(key)}
@@ -187,7 +187,7 @@ func (s *source) openStore(dir string) (*snapshotstore.Store, error) {
 }
 
 // fetch copies a snapshot into a store. progress may be nil.
-func (s *source) fetch(ctx context.Context, into *snapshotstore.Store, snap state.Snapshot, progress func(done, total int64)) error {
+func (s *openedBackup) fetch(ctx context.Context, into *snapshotstore.Store, snap state.Snapshot, progress func(done, total int64)) error {
 	keys := s.reader.SnapshotKeys(s.state, snap.CustodyKey())
 	if err := into.UseStateKeys(keys...); err != nil {
 		return err
@@ -195,11 +195,11 @@ func (s *source) fetch(ctx context.Context, into *snapshotstore.Store, snap stat
 	if err := s.reader.FetchSnapshot(ctx, into, snap, snapshotstore.FetchOptions{Progress: progress}); err != nil {
 		return fmt.Errorf("snapshot %d of %s in backup %s: %w", snap.Generation, snap.Service, s.backup.ID, err)
 	}
-	return checkKeys(ctx, into, snap, keys)
+	return checkSnapshotKeys(ctx, into, snap, keys)
 }
 
-// checkKeys refuses a snapshot that refers to the data of another component: a worker may have named any root.
-func checkKeys(ctx context.Context, store *snapshotstore.Store, snap state.Snapshot, keys [][32]byte) error {
+// checkSnapshotKeys refuses a snapshot that refers to another service's data, because an untrusted worker may have reported any root id.
+func checkSnapshotKeys(ctx context.Context, store *snapshotstore.Store, snap state.Snapshot, keys [][32]byte) error {
 	for _, root := range []string{snap.ID, snap.Facts} {
 		if id, err := snapshotstore.ParseID(root); err == nil {
 			if err := store.CheckKeys(ctx, id, keys...); err != nil {

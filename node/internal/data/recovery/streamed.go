@@ -12,9 +12,9 @@ import (
 	"github.com/isonomia-mesh/isonomia/snapshotstore"
 )
 
-// leavesOn returns the name of the remote on which a snapshot stays, because this disk has no room for so many more bytes in
-// both the store and the services' files. It returns "" if the snapshot is to be downloaded.
-func (r *Recoverer) leavesOn(src *source, snap state.Snapshot, bytes int64) string {
+// remoteToKeepSnapshotOn returns the remote on which a snapshot should stay because this disk cannot fit the given bytes twice (in the store and in
+// the service's files). It returns "" if the snapshot should be downloaded.
+func (r *Recoverer) remoteToKeepSnapshotOn(src *openedBackup, snap state.Snapshot, bytes int64) string {
 	s := r.cfg.Replica.State()
 	space, err := disk.SpaceAt(filepath.Dir(r.cfg.Scratch))
 	if err != nil || s.Version < state.EvictionVersion || !snap.Encrypted || 2*bytes <= space.Free-budget.Comfort(space.Size) {
@@ -23,8 +23,8 @@ func (r *Recoverer) leavesOn(src *source, snap state.Snapshot, bytes int64) stri
 	return src.reader.NameIn(s)
 }
 
-// stream calls use with the contents of a snapshot, of which only the outline enters a store.
-func (s *source) stream(ctx context.Context, store *snapshotstore.Store, snap state.Snapshot, use func(snapshotstore.Contents, snapshotstore.ID) error) error {
+// stream calls use with a snapshot whose file contents are read directly from the remote. Only its directory structure is put into the store.
+func (s *openedBackup) stream(ctx context.Context, store *snapshotstore.Store, snap state.Snapshot, use func(snapshotstore.Contents, snapshotstore.ID) error) error {
 	root, err := snapshotstore.ParseID(snap.ID)
 	if err != nil {
 		return err
@@ -42,13 +42,13 @@ func (s *source) stream(ctx context.Context, store *snapshotstore.Store, snap st
 	return nil
 }
 
-// obtain downloads a snapshot for a recovery. One without room is only read through, so that damage shows before its system exists.
-func (t *site) obtain(ctx context.Context, snap state.Snapshot, key *[32]byte, progress func(done, total int64)) (state.Snapshot, error) {
+// downloadOrVerify downloads a snapshot for a recovery. If it does not fit, it is only read, so that damage shows before its system is created.
+func (t *siteRecovery) downloadOrVerify(ctx context.Context, snap state.Snapshot, key *[32]byte, progress func(done, total int64)) (state.Snapshot, error) {
 	var all int64
 	for _, other := range t.src.backup.Snapshots {
 		all += other.Size
 	}
-	if snap.Remote = t.leavesOn(t.src, snap, all); snap.Remote == "" {
+	if snap.Remote = t.remoteToKeepSnapshotOn(t.src, snap, all); snap.Remote == "" {
 		return t.download(ctx, t.src, snap, key, progress)
 	}
 	return snap, t.src.stream(ctx, t.cfg.Store, snap, func(from snapshotstore.Contents, root snapshotstore.ID) error {

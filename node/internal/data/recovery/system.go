@@ -18,16 +18,16 @@ import (
 	"github.com/isonomia-mesh/isonomia/snapshotstore"
 )
 
-// plan describes a system's recovery in sys, and returns its commands; none if it is refused.
-func (t *site) plan(s *state.State, sys *api.RecoveredSystem, snaps []state.Snapshot) []state.Command {
+// planSystem describes a system's recovery in sys, and returns the commands that perform it, or none if the recovery is refused.
+func (t *siteRecovery) planSystem(s *state.State, sys *api.RecoveredSystem, snaps []state.Snapshot) []state.Command {
 	p, diags := plan.Recovery{State: s, Old: t.src.state, System: sys.Name, Backup: t.src.backup.ID, Snapshots: snaps, Nodes: t.out.Nodes,
 		Holder: t.cfg.Node, AllowEmpty: t.req.AllowEmpty, Parse: t.cfg.Parse, At: time.Now().UTC()}.Run()
 	if diags.HasErrors() {
 		sys.Action, sys.Reason = api.RecoveryRefuse, "the system's model cannot be deployed on these nodes, which may need the old nodes' names or attributes: "+diags.Error()
 		return nil
 	}
-	values, warnings := t.secrets(s, sys.Name)
-	sys.Services, sys.Secrets, sys.Warnings = []api.RecoveredService{}, len(values), slices.Concat(sys.Warnings, p.Warnings, warnings, t.undeployedLost(sys.Name, p.Services))
+	values, warnings := t.secretsToRestore(s, sys.Name)
+	sys.Services, sys.Secrets, sys.Warnings = []api.RecoveredService{}, len(values), slices.Concat(sys.Warnings, p.Warnings, warnings, t.warnAboutLostUndeployedData(sys.Name, p.Services))
 	for _, service := range p.Services {
 		service.Notes = append(service.Notes, drillNotes(t.src.state.Drills.At(state.CustodyKey(sys.Name, service.Name, service.Type)))...)
 		sys.Services = append(sys.Services, describeService(s, service))
@@ -43,17 +43,17 @@ func (t *site) plan(s *state.State, sys *api.RecoveredSystem, snaps []state.Snap
 	}
 	p.Draft.Source.Project = project
 	p.Draft.ID, p.Draft.By = rand.Text(), t.by
-	cmds := append(buildsOf(t.src.state, p.Draft.Packages), p.Plan.Commands(p.Draft)...)
+	cmds := append(buildRecordCommands(t.src.state, p.Draft.Packages), p.Plan.Commands(p.Draft)...)
 	then, _ := state.Apply(s, s.Index+1, cmds)
 	t.addObstacles(then, sys)
 	return cmds
 }
 
-// addObstacles says what the nodes of s lack for a system that it has.
-func (t *site) addObstacles(s *state.State, sys *api.RecoveredSystem) {
+// addObstacles records in sys which of its services cannot be placed, or cannot commit writes, on the nodes of s.
+func (t *siteRecovery) addObstacles(s *state.State, sys *api.RecoveredSystem) {
 	unplaced, blocked := plan.Unplaced(t.cfg.Parse, s, sys.Name), plan.CannotCommit(t.cfg.Parse, s, sys.Name)
 	for _, name := range state.SortedKeys(blocked) {
-		if !slices.ContainsFunc(sys.Services, func(x api.RecoveredService) bool { return x.Name == name }) { // a repetition lists only what lacks something
+		if !slices.ContainsFunc(sys.Services, func(x api.RecoveredService) bool { return x.Name == name }) { // a repeated recovery lists only incomplete services, so add this one
 			sys.Services = append(sys.Services, api.RecoveredService{Name: name, Type: types.PostgreSQLServer, Nodes: []string{}})
 		}
 	}
@@ -70,13 +70,13 @@ func describeService(s *state.State, of plan.RecoveredService) api.RecoveredServ
 	}
 	slices.Sort(out.Nodes)
 	if of.Snapshot != nil {
-		out.Snapshot = new(describe(*of.Snapshot))
+		out.Snapshot = new(describeSnapshot(*of.Snapshot))
 	}
 	return out
 }
 
-// undeployedLost names the data that the old cluster kept for services which were not deployed, and that the backup lacks.
-func (t *site) undeployedLost(system string, deployed []plan.RecoveredService) (warnings []string) {
+// warnAboutLostUndeployedData returns a warning for each undeployed service whose data the old cluster kept, but the backup lacks.
+func (t *siteRecovery) warnAboutLostUndeployedData(system string, deployed []plan.RecoveredService) (warnings []string) {
 	for component := range t.src.state.Custody.Prefix(system + "/") {
 		_, name, _ := state.SplitCustodyKey(component)
 		if !state.IsMirror(component) && len(t.src.backup.SnapshotsOf(plan.BackedUpIn(t.src.state, component))) == 0 && !slices.ContainsFunc(deployed, func(s plan.RecoveredService) bool { return s.Name == name }) {
@@ -86,8 +86,8 @@ func (t *site) undeployedLost(system string, deployed []plan.RecoveredService) (
 	return warnings
 }
 
-// stillLacking returns the services that an earlier recovery has left without a node or data. Repeating it does not make it a success.
-func stillLacking(s, old *state.State, system string) []api.RecoveredService {
+// incompleteServices returns the services that an earlier recovery left without a node or data, so that repeating it does not report success.
+func incompleteServices(s, old *state.State, system string) []api.RecoveredService {
 	in, _ := s.Intent(system, s.Systems.At(system).Intent)
 	lacking := []api.RecoveredService{}
 	for _, name := range state.KnownServices(old, system) {
@@ -97,7 +97,7 @@ func stillLacking(s, old *state.State, system string) []api.RecoveredService {
 		}
 		key := was[0].CustodyKey()
 		empty := len(is) > 0 && is[0].Halted != "" && old.Custody.Has(key) && !s.Custody.Has(key)
-		unplaced := len(is) == 0 && old.Systems.At(system).Settled == old.Systems.At(system).Intent // else it may be of the other model
+		unplaced := len(is) == 0 && old.Systems.At(system).Settled == old.Systems.At(system).Intent // during a deployment, the service may belong only to the model that was not recovered
 		if empty || unplaced {
 			lacking = append(lacking, api.RecoveredService{Name: name, Type: was[0].Spec.Type, Nodes: []string{}, NoData: empty, Stopped: empty, Unplaced: unplaced})
 		}
@@ -105,7 +105,7 @@ func stillLacking(s, old *state.State, system string) []api.RecoveredService {
 	return lacking
 }
 
-// drillNotes tell of failed drills. The data may be wrong although they load, which only a person can decide.
+// drillNotes describes a service's failed restore drills. Such data may load and still be wrong, which only the user can judge.
 func drillNotes(d state.Drills) (notes []string) {
 	for _, remote := range state.SortedKeys(d.Remotes) {
 		last, passed := d.Remotes[remote].Judged, d.Remotes[remote].Passed
@@ -114,14 +114,15 @@ func drillNotes(d state.Drills) (notes []string) {
 		}
 		notes = append(notes, fmt.Sprintf("the drill of snapshot %d from %s did not pass: %s", last.Generation, remote, last.Reason))
 		if passed.Backup != "" {
-			notes = append(notes, fmt.Sprintf("backup %s on %s passed a restore drill, with data from %s", passed.Backup, remote, stamp(passed.Taken)))
+			notes = append(notes, fmt.Sprintf("backup %s on %s passed a restore drill, with data from %s", passed.Backup, remote, formatTimestamp(passed.Taken)))
 		}
 	}
 	return notes
 }
 
-// buildsOf returns the records that spare the next deploy its builds. Without a signature, one counts while its output is deployed.
-func buildsOf(old *state.State, packages map[string]string) (cmds []state.Command) {
+// buildRecordCommands restores the build records of the given packages, so that the next deploy need not rebuild them. These records are unsigned, so
+// each is valid only while its output is deployed.
+func buildRecordCommands(old *state.State, packages map[string]string) (cmds []state.Command) {
 	trees := slices.Sorted(maps.Values(packages))
 	for _, b := range old.Builds.All() {
 		if _, deployed := slices.BinarySearch(trees, b.Output); deployed {
@@ -131,11 +132,11 @@ func buildsOf(old *state.State, packages map[string]string) (cmds []state.Comman
 	return cmds
 }
 
-// secretsAuthor marks the values that a recovery has set, and that its repetition may replace.
+// secretsAuthor is recorded as the author of secrets that a recovery sets. A repeated recovery may overwrite only those.
 const secretsAuthor = "isonomia recover"
 
-// secrets returns the values to set. Those that a person has set in s stay.
-func (t *site) secrets(s *state.State, system string) (values []api.SecretRequest, warnings []string) {
+// secretsToRestore returns a system's secret values from the backup, except for secrets that a user has already set in s.
+func (t *siteRecovery) secretsToRestore(s *state.State, system string) (values []api.SecretRequest, warnings []string) {
 	for key, secret := range t.src.state.Secrets.Prefix(state.SecretKey(system, "")) {
 		if have, set := s.Secrets.Get(key); set && have.Newest().By != secretsAuthor {
 			warnings = append(warnings, fmt.Sprintf("secret %s keeps the value that it has in this cluster", secret.Name))
@@ -148,13 +149,13 @@ func (t *site) secrets(s *state.State, system string) (values []api.SecretReques
 	return values, warnings
 }
 
-func (t *site) bring(ctx context.Context, sys *api.RecoveredSystem) (err error) {
+func (t *siteRecovery) recoverSystem(ctx context.Context, sys *api.RecoveredSystem) (err error) {
 	switch sys.Action {
 	case api.RecoveryCreate:
-		sys.Warnings = nil // it is planned again, with what has arrived
-		err = t.create(ctx, sys)
+		sys.Warnings = nil // create plans again, with the data that was really downloaded
+		err = t.createSystem(ctx, sys)
 	case api.RecoveryResume:
-		err = t.resume(ctx, sys)
+		err = t.resumeSystem(ctx, sys)
 	case api.RecoveryRefuse:
 	}
 	if sys.Action != api.RecoveryRefuse {
@@ -163,11 +164,11 @@ func (t *site) bring(ctx context.Context, sys *api.RecoveredSystem) (err error) 
 	return err
 }
 
-// create fetches all that a system needs, and only then commits it.
-func (t *site) create(ctx context.Context, sys *api.RecoveredSystem) error {
+// createSystem downloads all data and packages of a system, and only then commits the system to the Raft log.
+func (t *siteRecovery) createSystem(ctx context.Context, sys *api.RecoveredSystem) error {
 	var snaps []state.Snapshot
 	for component := range t.src.state.Custody.Prefix(sys.Name + "/") {
-		got, err := t.fetchState(ctx, sys, component)
+		got, err := t.fetchServiceSnapshots(ctx, sys, component)
 		if err != nil {
 			return err
 		}
@@ -187,15 +188,15 @@ func (t *site) create(ctx context.Context, sys *api.RecoveredSystem) error {
 	if err != nil {
 		return err
 	}
-	if err = t.propose(ctx, t.plan(s, sys, snaps)...); err == nil && sys.Action == api.RecoveryCreate {
-		t.cfg.Emit(api.Event{Kind: state.KindRecover, System: sys.Name, By: t.by, Message: fmt.Sprintf("from backup %s, of %s", t.src.backup.ID, stamp(t.src.backup.Time))})
+	if err = t.propose(ctx, t.planSystem(s, sys, snaps)...); err == nil && sys.Action == api.RecoveryCreate {
+		t.cfg.Emit(api.Event{Kind: state.KindRecover, System: sys.Name, By: t.by, Message: fmt.Sprintf("from backup %s, of %s", t.src.backup.ID, formatTimestamp(t.src.backup.Time))})
 	}
 	return err
 }
 
-// setSecrets returns a State that has the system's secrets.
-func (t *site) setSecrets(ctx context.Context, system string) (*state.State, error) {
-	for values, _ := t.secrets(t.cfg.Replica.State(), system); ; values = values[1:] {
+// setSecrets restores a system's secrets, and returns a State that contains them.
+func (t *siteRecovery) setSecrets(ctx context.Context, system string) (*state.State, error) {
+	for values, _ := t.secretsToRestore(t.cfg.Replica.State(), system); ; values = values[1:] {
 		s, err := t.cfg.Replica.Read(ctx)
 		switch {
 		case err != nil:
@@ -211,8 +212,8 @@ func (t *site) setSecrets(ctx context.Context, system string) (*state.State, err
 	}
 }
 
-// fetchState returns the backup's snapshots of a component without the damaged ones. The usable ones are then in the store.
-func (t *site) fetchState(ctx context.Context, sys *api.RecoveredSystem, component string) ([]state.Snapshot, error) {
+// fetchServiceSnapshots downloads a service's usable snapshots, and returns its snapshots in the backup except for those found damaged.
+func (t *siteRecovery) fetchServiceSnapshots(ctx context.Context, sys *api.RecoveredSystem, component string) ([]state.Snapshot, error) {
 	snaps, fetched := t.src.backup.SnapshotsOf(component), map[uint64]bool{}
 	if len(snaps) == 0 {
 		return nil, nil
@@ -232,7 +233,7 @@ func (t *site) fetchState(ctx context.Context, sys *api.RecoveredSystem, compone
 		next := wanted[len(wanted)-1]
 		i := slices.IndexFunc(snaps, func(x state.Snapshot) bool { return x.Generation == next.Generation })
 		fetched[next.Generation] = true
-		snaps[i], err = t.obtain(ctx, next, key, t.meter(fmt.Sprintf("snapshot %d of %s/%s", next.Generation, sys.Name, next.Service)))
+		snaps[i], err = t.downloadOrVerify(ctx, next, key, t.startProgressReport(fmt.Sprintf("snapshot %d of %s/%s", next.Generation, sys.Name, next.Service)))
 		if isDamage(err) {
 			snaps, sys.Warnings = slices.Delete(snaps, i, i+1), append(sys.Warnings, "left out: "+err.Error())
 		} else if err != nil {
@@ -241,8 +242,8 @@ func (t *site) fetchState(ctx context.Context, sys *api.RecoveredSystem, compone
 	}
 }
 
-// fetchPackages goes on after a damaged package: a deploy can replace it, but not the data.
-func (t *site) fetchPackages(ctx context.Context, sys *api.RecoveredSystem, in state.Intent) error {
+// fetchPackages downloads a system's packages. A damaged package is only a warning: unlike data, a new deploy can replace it.
+func (t *siteRecovery) fetchPackages(ctx context.Context, sys *api.RecoveredSystem, in state.Intent) error {
 	seen := map[string]bool{}
 	for _, name := range state.SortedKeys(in.Packages) {
 		tree := in.Packages[name]
@@ -250,7 +251,7 @@ func (t *site) fetchPackages(ctx context.Context, sys *api.RecoveredSystem, in s
 			continue
 		}
 		seen[tree] = true
-		err := t.src.reader.Fetch(ctx, t.cfg.Store, backup.PackagesScope, tree, snapshotstore.FetchOptions{Progress: t.meter("the package of " + sys.Name + "/" + name)})
+		err := t.src.reader.Fetch(ctx, t.cfg.Store, backup.PackagesScope, tree, snapshotstore.FetchOptions{Progress: t.startProgressReport("the package of " + sys.Name + "/" + name)})
 		if isDamage(err) {
 			sys.Warnings = append(sys.Warnings, fmt.Sprintf("the package of %s is damaged, so deploy it again: %v", name, err))
 		} else if err != nil {
@@ -260,15 +261,15 @@ func (t *site) fetchPackages(ctx context.Context, sys *api.RecoveredSystem, in s
 	return nil
 }
 
-// resume fetches what has not reached its services yet. The node that fetched it first may be gone.
-func (t *site) resume(ctx context.Context, sys *api.RecoveredSystem) error {
+// resumeSystem downloads again the data that has not reached its services yet, because the node that first downloaded it may be gone.
+func (t *siteRecovery) resumeSystem(ctx context.Context, sys *api.RecoveredSystem) error {
 	s := t.cfg.Replica.State()
 	in, _ := s.Intent(sys.Name, s.Systems.At(sys.Name).Intent)
 	if err := t.fetchPackages(ctx, sys, in); err != nil {
 		return err
 	}
 	for component := range s.Transit.Prefix(sys.Name + "/") {
-		got, err := t.fetchState(ctx, sys, component)
+		got, err := t.fetchServiceSnapshots(ctx, sys, component)
 		if err != nil {
 			return err
 		}
@@ -285,8 +286,7 @@ func (t *site) resume(ctx context.Context, sys *api.RecoveredSystem) error {
 	return nil
 }
 
-// meter tells that a download begins, and returns the function for its progress.
-func (t *site) meter(what string) func(done, total int64) {
+func (t *siteRecovery) startProgressReport(what string) func(done, total int64) {
 	t.progress(api.RecoveryEvent{Fetching: what})
 	return func(done, total int64) { t.progress(api.RecoveryEvent{Fetching: what, Done: done, Total: total}) }
 }

@@ -52,7 +52,7 @@ func (s *site) wantStatus(when string, want state.ReplicaStatus) {
 type fake struct {
 	site    *site
 	manager *Manager
-	replica *replica
+	replica *replicaLoop
 	steps   []string
 	failing []string     // steps
 	stale   *state.State // nil: the node has the newest State
@@ -91,7 +91,7 @@ func (s *site) newFake(node string, role engine.Role) *fake {
 		}
 		return map[string]*fake{"id-n1": s.n1, "id-n2": s.n2}[to].manager.Answer(ctx, node, q)
 	}
-	f.replica = &replica{loop: f.manager.newLoop(s.component)}
+	f.replica = &replicaLoop{controlLoop: f.manager.newLoop(s.component)}
 	return f
 }
 
@@ -113,7 +113,7 @@ func (f *fake) read(step string) error {
 // pass runs one pass of the replica's loop, and returns its steps.
 func (f *fake) pass() string {
 	f.steps = nil
-	f.replica.pass(f.site.t.Context())
+	f.replica.reconcileOnce(f.site.t.Context())
 	return strings.Join(f.steps, " ")
 }
 

@@ -8,23 +8,23 @@ import (
 	"github.com/isonomia-mesh/isonomia/model/state"
 )
 
-// holdupPatience is how long transient errors may keep a replica from streaming before they are its problem.
-const holdupPatience = 30 * time.Second
+// stallReportDelay is how long transient errors may keep a replica from streaming before they are reported as the replica's problem.
+const stallReportDelay = 30 * time.Second
 
-// holdup is a series of transient errors, between which the replica has made no progress.
-type holdup struct {
+// errorStreak is a series of transient errors during which the replica has made no progress.
+type errorStreak struct {
 	since   time.Time
-	problem string // "" until it has lasted
+	problem string // empty until the errors have lasted for stallReportDelay
 }
 
-// noteHoldup takes the transient error of a pass.
-func (l *loop) noteHoldup(h *holdup, s *state.State, err error) {
+// recordTransientError adds an error to the streak, and turns it into a reported problem once the streak has lasted long enough.
+func (l *controlLoop) recordTransientError(h *errorStreak, s *state.State, err error) {
 	if l.cfg.Offline() || !reconcile.ShouldCatchUp(s, l.component, l.cfg.Node) {
-		*h = holdup{}
+		*h = errorStreak{}
 		return
 	}
 	h.since = cmp.Or(h.since, time.Now())
-	if time.Since(h.since) > holdupPatience {
-		h.problem = l.complaint(h.problem, err)
+	if time.Since(h.since) > stallReportDelay {
+		h.problem = l.stableProblemText(h.problem, err)
 	}
 }

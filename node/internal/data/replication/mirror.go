@@ -22,99 +22,98 @@ import (
 	"github.com/isonomia-mesh/isonomia/model/state"
 )
 
-// MirrorConfig is what only mirrors need.
+// MirrorConfig holds the dependencies that a Manager needs only for mirrors (disks replicated between two nodes with DRBD).
 type MirrorConfig struct {
 	DataDir string
-	// Addresses returns those of a node's mesh port.
+	// Addresses returns the network addresses at which a node's mesh port can be reached.
 	Addresses func(node string) []string
-	// Kill sends SIGKILL to the programs that use a system's mirror. It does not wait for those whose writes are held.
+	// Kill sends SIGKILL to the processes that use a system's mirror. It does not wait for processes that are blocked in a write.
 	Kill func(_ context.Context, system string)
 	// Mounting is called before a disk is mounted.
 	Mounting func(system string)
 	// Changed is called when a disk has been mounted or unmounted.
 	Changed func()
-	// Prefetch brings the packages here that the programs on a system's mirror would need.
+	// Prefetch downloads the packages that this node would need to run the services on a system's mirror.
 	Prefetch func(_ context.Context, _ *state.State, system string) error
-	// DamagedDir returns where the disks of a system's mirror are kept that do not mount.
+	// DamagedDir returns the directory that keeps a system's mirror images that can no longer be mounted.
 	DamagedDir func(system string) string
-	// KeepStrays saves the states in a directory of a copy that is about to be deleted.
+	// KeepStrays snapshots the services' data in the given directory of a mirror copy that is about to be deleted.
 	KeepStrays func(_ context.Context, system, states string, _ Worth) error
 }
 
 const (
-	notesFile    = "pair.json"
-	notesVersion = 1
+	pairRecordFile    = "pair.json"
+	pairRecordVersion = 1
 )
 
-// notes are the content of notesFile.
-type notes struct {
+// pairRecord is what a node stores on disk about its copy of a mirror, in the file pairRecordFile.
+type pairRecord struct {
 	Version int `json:"version"`
 	reconcile.MirrorNotes
-	// Secret is new for each partner. Two copies with the same one know by what they differ.
+	// Secret is generated anew for each partner node. If two copies have the same secret, DRBD knows which of their blocks differ.
 	Secret string `json:"secret,omitempty"`
-	// Token is that of a state.CleanStop, until the next start.
+	// Token proves a clean stop of this copy (see state.CleanStop). It is cleared at the next start.
 	Token string `json:"token,omitempty"`
 }
 
-// mirror is this node's side of one, in either role. Whatever changes the disk holds Exclude, except for its guard: that must be
-// able to release the writes for which the others may be waiting.
+// mirror manages this node's copy of a mirrored disk, as primary or as replica. Code that changes the disk holds the Exclude lock. Only the guard
+// does not, because it must be able to release the blocked writes that the lock's holder may be waiting for.
 type mirror struct {
-	loop
-	system string
-	disk   drbd.Disk
-	runs   bool // guarded by mu
+	controlLoop
+	system      string
+	disk        drbd.Disk
+	loopStarted bool // guarded by mu
 
-	inUse sync.RWMutex // see Keep
+	inUse sync.RWMutex // read-locked by Keep, to postpone the disk's deletion
 
-	noting sync.Mutex
-	notes  atomic.Pointer[notes] // nil: not read yet
+	pairRecordMu sync.Mutex
+	cachedRecord atomic.Pointer[pairRecord] // nil until the file has been read
 
-	guard
-	follower
-	room        atomic.Pointer[Room]
-	comparison  atomic.Pointer[health.Comparison] // nil: none is under way
-	unmountable atomic.Pointer[string]            // why the last try to mount found the disk damaged or missing; nil: it did not
+	writeGuard
+	followerState
+	room       atomic.Pointer[Room]
+	comparison atomic.Pointer[health.Comparison] // nil if no comparison is running
+	mountError atomic.Pointer[string]            // the error, if the last mount attempt found the disk damaged or missing
 }
 
-// mirror returns that of a component, which need not exist.
-func (m *Manager) mirror(component string) *mirror {
+// mirrorFor returns the object that manages a mirror on this node, creating the object on first use. The disk itself need not exist.
+func (m *Manager) mirrorFor(component string) *mirror {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	if m.mirrors[component] == nil {
 		system, _, _ := state.SplitCustodyKey(component)
-		disk := drbd.Disk{Dir: m.cfg.StateDir(component), Name: shortName(m.cfg.Node, system)}
-		m.mirrors[component] = &mirror{loop: m.newLoop(component), system: system, disk: disk}
+		disk := drbd.Disk{Dir: m.cfg.StateDir(component), Name: hashedResourceName(m.cfg.Node, system)}
+		m.mirrors[component] = &mirror{controlLoop: m.newLoop(component), system: system, disk: disk}
 	}
 	return m.mirrors[component]
 }
 
-func shortName(owner, system string) string {
+func hashedResourceName(owner, system string) string {
 	return fmt.Sprintf("isonomia-%.6x", sha256.Sum256([]byte(owner+"/"+system)))
 }
 
-// mirrorsOnDisk returns those of which this node has files.
 func (m *Manager) mirrorsOnDisk() (all []*mirror) {
 	dirs, _ := filepath.Glob(m.cfg.StateDir(state.MirrorKey("*"))) // only a malformed pattern fails
 	for _, dir := range dirs {
-		all = append(all, m.mirror(state.MirrorKey(filepath.Base(filepath.Dir(dir)))))
+		all = append(all, m.mirrorFor(state.MirrorKey(filepath.Base(filepath.Dir(dir)))))
 	}
 	return all
 }
 
-// arrangeMirrors starts the loops of the mirrors that this node has had to do with. They last as long as the agent.
-func (m *Manager) arrangeMirrors(ctx context.Context, loops *sync.WaitGroup) {
+// startMirrorLoops starts a control loop for each mirror in which this node has or had a role. The loops run until the agent stops.
+func (m *Manager) startMirrorLoops(ctx context.Context, loops *sync.WaitGroup) {
 	s := m.cfg.Cluster.State()
 	for component, all := range s.Replication.All() {
 		if _, named := all.Replica(m.cfg.Node); state.IsMirror(component) && (named || all.Primary == m.cfg.Node) {
-			m.mirror(component)
+			m.mirrorFor(component)
 		}
 	}
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	for _, x := range m.mirrors {
-		x.notice(s)
-		if !x.runs {
-			x.runs = true
+		x.wakeIfAffected(s)
+		if !x.loopStarted {
+			x.loopStarted = true
 			loops.Go(func() { x.run(ctx) })
 		}
 	}
@@ -122,34 +121,34 @@ func (m *Manager) arrangeMirrors(ctx context.Context, loops *sync.WaitGroup) {
 
 func (x *mirror) run(ctx context.Context) {
 	for ctx.Err() == nil && x.cfg.Booting() {
-		wait.For(ctx, busyPoll)
+		wait.For(ctx, busyPollInterval)
 	}
 	var tasks sync.WaitGroup
 	defer tasks.Wait()
-	tasks.Go(func() { x.keepGuard(ctx) })
+	tasks.Go(func() { x.runWriteGuard(ctx) })
 	tasks.Go(func() { x.watchPrimary(ctx) })
-	tasks.Go(func() { x.prefetch(ctx) })
-	tasks.Go(func() { x.keepComparing(ctx) })
-	go x.keepRoom(ctx) // held writes may keep it for ever
+	tasks.Go(func() { x.prefetchPackages(ctx) })
+	tasks.Go(func() { x.runComparisons(ctx) })
+	go x.monitorFreeSpace(ctx) // not waited for: blocked writes could keep it from ever returning
 	for ctx.Err() == nil {
-		x.tell(ctx, x.pass(ctx))
-		wait.For(ctx, idlePoll, x.wake)
+		x.reportProblem(ctx, x.reconcileOnce(ctx))
+		wait.For(ctx, idlePollInterval, x.wake)
 	}
 }
 
-// pass takes the next step that is not the guard's.
-func (x *mirror) pass(ctx context.Context) error {
+// reconcileOnce takes the next step that the mirror needs, except for the steps that the guard loop takes.
+func (x *mirror) reconcileOnce(ctx context.Context) error {
 	defer x.Exclude(x.component)()
 	s := x.cfg.Cluster.State()
-	own, err := x.look()
+	own, err := x.observeCopy()
 	if err != nil {
 		return err
 	}
 	switch step := reconcile.NextForMirror(s, x.component, x.cfg.Node, own); {
 	case step == reconcile.MirrorUnlink:
-		return x.unlink(ctx)
+		return x.disconnectFromPeer(ctx)
 	case step == reconcile.MirrorLead:
-		return x.keepUnclaimed(ctx, s, own)
+		return x.maintainUnusedDisk(ctx, s, own)
 	case x.cfg.Offline():
 		return nil
 	default:
@@ -162,18 +161,18 @@ var diskStates = map[drbd.DiskState]reconcile.DiskState{
 	drbd.Outdated: reconcile.DiskWhole, drbd.Consistent: reconcile.DiskWhole, drbd.UpToDate: reconcile.DiskCurrent,
 }
 
-func (x *mirror) look() (reconcile.MirrorCopy, error) {
-	own, _, err := x.lookWithTraffic()
+func (x *mirror) observeCopy() (reconcile.MirrorCopy, error) {
+	own, _, err := x.observeCopyAndTraffic()
 	return own, err
 }
 
-func (x *mirror) lookWithTraffic() (reconcile.MirrorCopy, drbd.Traffic, error) {
-	n, err := x.readNotes()
+func (x *mirror) observeCopyAndTraffic() (reconcile.MirrorCopy, drbd.Traffic, error) {
+	n, err := x.readPairRecord()
 	if err != nil {
 		return reconcile.MirrorCopy{}, drbd.Traffic{}, err
 	}
 	status, err := x.disk.Status()
-	own := reconcile.MirrorCopy{MirrorNotes: n.MirrorNotes, Primary: status.Primary, Mounted: status.Mounted, Link: linkOf(status)}
+	own := reconcile.MirrorCopy{MirrorNotes: n.MirrorNotes, Primary: status.Primary, Mounted: status.Mounted, Link: linkStateOf(status)}
 	if status.Up {
 		own.Disk = diskStates[status.Disk]
 	} else if status.Exists {
@@ -182,7 +181,7 @@ func (x *mirror) lookWithTraffic() (reconcile.MirrorCopy, drbd.Traffic, error) {
 	return own, status.Traffic, err
 }
 
-func linkOf(status drbd.Status) reconcile.LinkState {
+func linkStateOf(status drbd.Status) reconcile.LinkState {
 	switch {
 	case !status.Up || status.Link == drbd.StandAlone:
 		return reconcile.Unlinked
@@ -194,12 +193,12 @@ func linkOf(status drbd.Status) reconcile.LinkState {
 	return reconcile.LinkUp
 }
 
-func (x *mirror) readNotes() (notes, error) {
-	if known := x.notes.Load(); known != nil {
+func (x *mirror) readPairRecord() (pairRecord, error) {
+	if known := x.cachedRecord.Load(); known != nil {
 		return *known, nil
 	}
-	var n notes
-	path := filepath.Join(x.disk.Dir, notesFile)
+	var n pairRecord
+	path := filepath.Join(x.disk.Dir, pairRecordFile)
 	raw, err := os.ReadFile(path)
 	if err == nil {
 		err = json.Unmarshal(raw, &n)
@@ -207,49 +206,49 @@ func (x *mirror) readNotes() (notes, error) {
 	if err != nil && !errors.Is(err, fs.ErrNotExist) {
 		return n, fmt.Errorf("read %s: %w", path, err)
 	}
-	if n.Version > notesVersion {
+	if n.Version > pairRecordVersion {
 		return n, fmt.Errorf("%s was written by a later release: upgrade this node", path)
 	}
-	x.notes.CompareAndSwap(nil, &n)
-	return *x.notes.Load(), nil
+	x.cachedRecord.CompareAndSwap(nil, &n)
+	return *x.cachedRecord.Load(), nil
 }
 
-// note returns when a change is durable.
-func (x *mirror) note(change func(*notes)) error {
-	x.noting.Lock()
-	defer x.noting.Unlock()
-	n, err := x.readNotes()
+// updatePairRecord changes the pair record, and returns once the change is durable on disk.
+func (x *mirror) updatePairRecord(change func(*pairRecord)) error {
+	x.pairRecordMu.Lock()
+	defer x.pairRecordMu.Unlock()
+	n, err := x.readPairRecord()
 	if err != nil {
 		return err
 	}
-	n.Version = notesVersion
+	n.Version = pairRecordVersion
 	change(&n)
 	raw, err := json.Marshal(n)
 	if err != nil {
 		return err
 	}
-	if err := durable.WriteFile(filepath.Join(x.disk.Dir, notesFile), raw, 0o600); err != nil {
+	if err := durable.WriteFile(filepath.Join(x.disk.Dir, pairRecordFile), raw, 0o600); err != nil {
 		return err
 	}
-	x.notes.Store(&n)
+	x.cachedRecord.Store(&n)
 	return nil
 }
 
-// adopt makes the copy one of the mirror that s has. No older State decides on it afterwards.
-func (x *mirror) adopt(n *notes, s *state.State) {
+// recordRuleAndLineage copies the mirror's commit rule and lineage from s into the record, so that no older State can later decide about this copy.
+func (x *mirror) recordRuleAndLineage(n *pairRecord, s *state.State) {
 	if rule := state.CommitRuleOf(s, x.component, x.cfg.Node); !rule.OlderThan(n.Rule) {
 		n.Rule = rule
 		n.Lineage = s.Replication.At(x.component).Lineage()
 	}
 }
 
-// pairName is the same on both nodes.
-func (x *mirror) pairName() string { return shortName("", x.system) }
+// pairName returns a name for the mirror that is the same on both of its nodes.
+func (x *mirror) pairName() string { return hashedResourceName("", x.system) }
 
 func (x *mirror) ensureRelay(ctx context.Context) error {
-	x.ensuring.Lock()
-	defer x.ensuring.Unlock()
-	n, err := x.readNotes()
+	x.helperProcessMu.Lock()
+	defer x.helperProcessMu.Unlock()
+	n, err := x.readPairRecord()
 	if err != nil {
 		return err
 	}
@@ -260,33 +259,35 @@ func (x *mirror) ensureRelay(ctx context.Context) error {
 	return relay.Ensure(ctx, pair)
 }
 
-func (x *mirror) link(ctx context.Context, secret string, follows bool) error {
+func (x *mirror) connectToPeer(ctx context.Context, secret string, follows bool) error {
 	if err := x.ensureRelay(ctx); err != nil {
 		return fmt.Errorf("start the relay: %w", err)
 	}
 	return x.disk.Connect(ctx, secret, follows)
 }
 
-func (x *mirror) unlink(ctx context.Context) error {
+func (x *mirror) disconnectFromPeer(ctx context.Context) error {
 	return errors.Join(x.disk.Disconnect(ctx), x.stopRelay())
 }
 
-func (x *mirror) down(ctx context.Context) error { return errors.Join(x.disk.Down(ctx), x.stopRelay()) }
+func (x *mirror) detachDisk(ctx context.Context) error {
+	return errors.Join(x.disk.Down(ctx), x.stopRelay())
+}
 
 func (x *mirror) stopRelay() error { return relay.Stop(x.cfg.Mirror.DataDir, x.pairName()) }
 
 func (x *mirror) remove(ctx context.Context) error {
-	x.noting.Lock()
-	defer x.noting.Unlock()
+	x.pairRecordMu.Lock()
+	defer x.pairRecordMu.Unlock()
 	if err := errors.Join(x.disk.Delete(ctx), x.stopRelay()); err != nil {
 		return err
 	}
-	defer x.notes.Store(nil)
+	defer x.cachedRecord.Store(nil)
 	return os.RemoveAll(x.disk.Dir)
 }
 
-// prefetch keeps a replica's node ready for the programs.
-func (x *mirror) prefetch(ctx context.Context) {
+// prefetchPackages keeps the packages of the mirror's services on the replica's node, so that they start quickly after a failover.
+func (x *mirror) prefetchPackages(ctx context.Context) {
 	const pause = 3 * time.Second
 	for fetched := uint64(0); ctx.Err() == nil; wait.For(ctx, pause) {
 		s := x.cfg.Cluster.State()
@@ -299,15 +300,15 @@ func (x *mirror) prefetch(ctx context.Context) {
 	}
 }
 
-// MirrorStatus is what this node observes of its side of a mirror.
+// MirrorStatus is the observed status of this node's copy of a mirrored disk.
 type MirrorStatus struct {
 	drbd.Status
 	System     string
-	Room       Room               // where it is mounted
-	Comparison *health.Comparison // nil: none is under way
+	Room       Room               // set only on the node where the disk is mounted
+	Comparison *health.Comparison // nil if no comparison is running
 }
 
-// Mirrors returns those of which this node has a copy.
+// Mirrors returns the status of each mirrored disk of which this node has a copy.
 func (m *Manager) Mirrors() (all []MirrorStatus) {
 	for _, x := range m.mirrorsOnDisk() {
 		status, err := x.disk.Status()
@@ -323,49 +324,49 @@ func (m *Manager) Mirrors() (all []MirrorStatus) {
 	return all
 }
 
-// statusOf returns the zero Status for a mirror that this node has nothing to do with, or cannot observe.
-func (m *Manager) statusOf(system string) (status drbd.Status) {
+// diskStatus returns the DRBD status of a system's mirror, or the zero Status if this node has no such mirror or cannot read its status.
+func (m *Manager) diskStatus(system string) (status drbd.Status) {
 	var x *mirror
-	m.locked(func() { x = m.mirrors[state.MirrorKey(system)] })
+	m.withLock(func() { x = m.mirrors[state.MirrorKey(system)] })
 	if x != nil {
 		status, _ = x.disk.Status()
 	}
 	return status
 }
 
-// Held reports whether the writes to a system's mirror wait now.
-func (m *Manager) Held(system string) bool { return m.statusOf(system).Held }
+// Held reports whether writes to a system's mirror are currently blocked.
+func (m *Manager) Held(system string) bool { return m.diskStatus(system).Held }
 
 // Mounted reports whether a system's mirror is mounted here.
-func (m *Manager) Mounted(system string) bool { return m.statusOf(system).Mounted }
+func (m *Manager) Mounted(system string) bool { return m.diskStatus(system).Mounted }
 
-// Usable reports whether a system's mirror is mounted here, and would keep nobody waiting.
+// Usable reports whether a system's mirror is mounted on this node, and its writes are not blocked.
 func (m *Manager) Usable(system string) bool {
-	status := m.statusOf(system)
+	status := m.diskStatus(system)
 	return status.Mounted && !status.Held
 }
 
-// Keep puts off the deletion of a system's spent mirror until release is called.
+// Keep prevents a system's mirror from being deleted until release is called, even if no service uses it any more.
 func (m *Manager) Keep(system string) (release func()) {
-	x := m.mirror(state.MirrorKey(system))
+	x := m.mirrorFor(state.MirrorKey(system))
 	x.inUse.RLock()
 	return x.inUse.RUnlock
 }
 
-// HidesWrites reports whether this node has a copy of a system's mirror that may have writes of its own, and cannot be read now.
+// HidesWrites reports whether this node has a copy of a system's mirror that cannot be read now, and may contain writes that no other copy has.
 func (m *Manager) HidesWrites(s *state.State, system string) bool {
 	component := state.MirrorKey(system)
 	if _, err := os.Lstat(m.cfg.StateDir(component)); err != nil {
 		return false
 	}
 	all := s.Replication.At(component)
-	own, err := m.mirror(component).look()
+	own, err := m.mirrorFor(component).observeCopy()
 	isUnread := own.Lineage != all.Lineage() || all.Primary == m.cfg.Node && !m.Usable(system)
 	return err != nil || own.Disk != reconcile.NoDisk && isUnread
 }
 
-// Paired reports whether a system's mirror has its primary here, connected to its replica. That is not promoted before it has disconnected.
+// Paired reports whether this node is the primary of a system's mirror and connected to the replica. A connected replica is never promoted.
 func (m *Manager) Paired(system string) bool {
-	status := m.statusOf(system)
-	return status.Primary && linkOf(status) >= reconcile.LinkUp
+	status := m.diskStatus(system)
+	return status.Primary && linkStateOf(status) >= reconcile.LinkUp
 }

@@ -17,68 +17,70 @@ import (
 )
 
 const (
-	comparePoll = 5 * time.Second
-	// compareRate is the most bytes of data that a node's comparisons read in a second, together.
-	compareRate = 32 << 20
-	// sumTimeout is for reading one part on a slow disk.
-	sumTimeout = time.Minute
-	// comparePatience is how long a comparison may fail at the same place before its owner is told.
-	comparePatience = 5 * time.Minute
+	comparePollInterval = 5 * time.Second
+	// compareBytesPerSecond limits the combined read rate of all mirror comparisons on a node.
+	compareBytesPerSecond = 32 << 20
+	// checksumTimeout is the time allowed for reading and checksumming one part of the mirror on a slow disk.
+	checksumTimeout = time.Minute
+	// compareFailureReportDelay is how long a comparison may keep failing at the same offset before the failure is reported to the user.
+	compareFailureReportDelay = 5 * time.Minute
 )
 
-var errApart = errors.New("the two copies of the mirrored disk are not in sync")
+var errCopiesNotInSync = errors.New("the two copies of the mirrored disk are not in sync")
 
-// comparer remembers where a comparison goes on after an interruption.
-type comparer struct {
+// mirrorComparer compares the two copies of a mirror part by part. It remembers its offset, so that it can resume after an interruption.
+type mirrorComparer struct {
 	*mirror
-	secret  string    // of the pair that is being compared
-	after   time.Time // the end of the comparison before this one
-	done    int64
-	failing time.Time // since when the next part cannot be compared
+	secret       string    // identifies the pair of copies being compared
+	after        time.Time // when the previous comparison ended
+	done         int64
+	failingSince time.Time // since when comparing the next part has been failing
 }
 
-// keepComparing compares the copies whenever that is due. The replica stays in sync meanwhile, and can be promoted.
-func (x *mirror) keepComparing(ctx context.Context) {
-	for c := (comparer{mirror: x}); ctx.Err() == nil; {
-		if !c.step(ctx) {
-			wait.For(ctx, comparePoll)
+// runComparisons compares the mirror's two copies whenever that is due. Meanwhile the replica stays in sync and can be promoted.
+func (x *mirror) runComparisons(ctx context.Context) {
+	for c := (mirrorComparer{mirror: x}); ctx.Err() == nil; {
+		if !c.compareNextPart(ctx) {
+			wait.For(ctx, comparePollInterval)
 		}
 	}
 }
 
-// step compares the next part, or reports the result. It returns whether another step can follow at once.
-func (c *comparer) step(ctx context.Context) bool {
+// compareNextPart compares the next part of the disk, or reports the final result. It returns true if it can be called again without a pause.
+func (c *mirrorComparer) compareNextPart(ctx context.Context) bool {
 	s := c.cfg.Cluster.State()
 	replica, due := reconcile.DueComparison(s, c.component, c.cfg.Node, time.Now())
-	if !due || !c.serves.Load() {
+	if !due || !c.usable.Load() {
 		c.comparison.Store(nil)
-		c.failing = time.Time{}
+		c.failingSince = time.Time{}
 		return false
 	}
-	size := c.statusOf(c.system).Size
-	n, err := c.readNotes()
-	if err != nil || size == 0 { // the guard reports that
+	size := c.diskStatus(c.system).Size
+	n, err := c.readPairRecord()
+	if err != nil || size == 0 { // the guard loop logs this error
 		return false
 	}
 	if last := s.Replication.At(c.component).Compared; n.Secret != c.secret || !last.Equal(c.after) {
-		*c = comparer{mirror: c.mirror, secret: n.Secret, after: last}
+		*c = mirrorComparer{mirror: c.mirror, secret: n.Secret, after: last}
 	}
 	part := blocksum.Part{Offset: c.done, Length: min(blocksum.PartSize, size-c.done)}
-	differing, err := blocksum.Differences(ctx, func(ctx context.Context) (own, peer blocksum.Sums, _ error) { return c.lookAt(ctx, replica, part) })
+	differing, err := blocksum.Differences(ctx, func(ctx context.Context) (own, peer blocksum.Sums, _ error) {
+		return c.checksumBothCopies(ctx, replica, part)
+	})
 	switch {
 	case err == nil && differing == 0 && part.Length > 0:
 		c.done += part.Length
 	case err == nil:
-		err = c.report(ctx, replica, differing, part)
+		err = c.reportResult(ctx, replica, differing, part)
 	}
-	c.publish(err)
+	c.publishProgress(err)
 	return err == nil
 }
 
-// lookAt is a blocksum.Look. It takes at most half of the disks' time, and less if they are faster than compareRate.
-func (c *comparer) lookAt(ctx context.Context, replica state.Replica, part blocksum.Part) (own, peer blocksum.Sums, err error) {
+// checksumBothCopies implements blocksum.Look. It then sleeps, to use at most half of the disks' time and stay below compareBytesPerSecond.
+func (c *mirrorComparer) checksumBothCopies(ctx context.Context, replica state.Replica, part blocksum.Part) (own, peer blocksum.Sums, err error) {
 	if !c.isInSync(replica) {
-		return nil, nil, errApart
+		return nil, nil, errCopiesNotInSync
 	}
 	if part.Length <= 0 {
 		return nil, nil, nil
@@ -86,33 +88,33 @@ func (c *comparer) lookAt(ctx context.Context, replica state.Replica, part block
 	c.comparing.Lock()
 	defer c.comparing.Unlock()
 	began := time.Now()
-	reading, cancel := context.WithTimeout(ctx, sumTimeout)
+	reading, cancel := context.WithTimeout(ctx, checksumTimeout)
 	defer cancel()
 	if own, err = c.disk.Sums(reading, part); err != nil {
 		return nil, nil, fmt.Errorf("read the primary's disk: %w", err)
 	}
-	a, err := c.ask(ctx, replica.Node, sumTimeout, Question{Kind: askSums, Component: c.component, Part: part, Digest: digestOf(own)})
+	a, err := c.ask(ctx, replica.Node, checksumTimeout, Question{Kind: askChecksums, Component: c.component, Part: part, Digest: digestOf(own)})
 	if err != nil {
 		return nil, nil, fmt.Errorf("read the replica's disk: %w", err)
 	}
 	if !c.isInSync(replica) {
-		return nil, nil, errApart
+		return nil, nil, errCopiesNotInSync
 	}
-	wait.For(ctx, max(time.Since(began), time.Duration(own.DataBytes())*time.Second/compareRate))
+	wait.For(ctx, max(time.Since(began), time.Duration(own.DataBytes())*time.Second/compareBytesPerSecond))
 	if a.SameSums {
 		return own, own, nil
 	}
 	return own, a.Sums, nil
 }
 
-func (c *comparer) isInSync(replica state.Replica) bool {
+func (c *mirrorComparer) isInSync(replica state.Replica) bool {
 	now, _ := c.cfg.Cluster.State().Replication.At(c.component).Replica(replica.Node)
-	status := c.statusOf(c.system)
-	return now.Revision == replica.Revision && status.Mounted && linkOf(status) == reconcile.LinkInSync
+	status := c.diskStatus(c.system)
+	return now.Revision == replica.Revision && status.Mounted && linkStateOf(status) == reconcile.LinkInSync
 }
 
-// report ends a comparison. It ends at the first part that differs, because the repair goes through the whole disk.
-func (c *comparer) report(ctx context.Context, replica state.Replica, differing int, part blocksum.Part) error {
+// reportResult records the result of a comparison. A comparison stops at the first difference, because the repair covers the whole disk anyway.
+func (c *mirrorComparer) reportResult(ctx context.Context, replica state.Replica, differing int, part blocksum.Part) error {
 	result := state.ReportComparison{Component: c.component, Node: c.cfg.Node, Replica: replica.Node, Base: replica.Revision, At: time.Now().UTC(), Differs: differing > 0}
 	if err := c.propose(ctx, result); err != nil {
 		return fmt.Errorf("record the result: %w", err)
@@ -127,27 +129,27 @@ func (c *comparer) report(ctx context.Context, replica state.Replica, differing 
 	return nil
 }
 
-func (c *comparer) publish(err error) {
+func (c *mirrorComparer) publishProgress(err error) {
 	now := health.Comparison{Done: c.done}
 	switch {
-	case err == nil || errors.Is(err, errApart):
-		c.failing = time.Time{}
-	case c.failing.IsZero():
-		c.failing = time.Now()
-	case time.Since(c.failing) > comparePatience:
+	case err == nil || errors.Is(err, errCopiesNotInSync):
+		c.failingSince = time.Time{}
+	case c.failingSince.IsZero():
+		c.failingSince = time.Now()
+	case time.Since(c.failingSince) > compareFailureReportDelay:
 		now.Failure = fmt.Sprintf("%.300v", err)
 	}
 	c.comparison.Store(&now)
 }
 
-// digestOf spares the network the checksums of a part that is equal.
+// digestOf hashes a part's block checksums, so that they need to cross the network only if the digests differ.
 func digestOf(sums blocksum.Sums) []byte {
 	digest := sha256.Sum256(sums)
 	return digest[:]
 }
 
-// answerSums is the replica's side of lookAt.
-func (x *mirror) answerSums(ctx context.Context, q Question) (Answer, error) {
+// handleChecksumRequest computes the replica's checksums for a comparison, and omits them if they match the primary's digest.
+func (x *mirror) handleChecksumRequest(ctx context.Context, q Question) (Answer, error) {
 	sums, err := x.disk.Sums(ctx, q.Part)
 	if err != nil {
 		return Answer{}, err

@@ -18,38 +18,38 @@ import (
 )
 
 const (
-	guardPoll     = 250 * time.Millisecond
-	abandonWithin = time.Minute
-	// hangRounds is how many rounds a connected replica may answer no write. DRBD by itself would wait for 42 s.
-	hangRounds = int(8 * time.Second / guardPoll)
-	// shutdownHold is how long held writes may delay the end of the machine.
-	shutdownHold = 3 * reconcile.ReplicaTimeout
+	guardPollInterval = 250 * time.Millisecond
+	abandonTimeout    = time.Minute
+	// maxUnansweredRounds is the number of guard rounds for which a connected replica may acknowledge no write. DRBD alone would wait for 42 s.
+	maxUnansweredRounds = int(8 * time.Second / guardPollInterval)
+	// maxShutdownDelay is how long blocked writes to a mirror may delay the machine's shutdown.
+	maxShutdownDelay = 3 * reconcile.ReplicaTimeout
 )
 
-// guard makes a mirror's disk obey the log. It never waits for the mirrored file system.
-type guard struct {
-	obeying    sync.Mutex   // held for a round; guards what follows
-	ruled      string       // the rule that was stored last, with its revision
-	apart      time.Time    // since when the pair is not in sync
-	calm       *state.State // by which the last round found the pair in sync, and nothing to do
-	traffic    drbd.Traffic // at the last round
-	unanswered int          // rounds in a row in which the replica has answered no write; a pause of this machine does not count
+// writeGuard is the state of the loop that blocks or releases a mirror's writes as the Raft log demands. It never waits for the mirrored file system.
+type writeGuard struct {
+	roundMu          sync.Mutex   // held during each round of the guard; protects the next five fields
+	storedRule       string       // the commit rule that was last stored, with its revision
+	outOfSyncSince   time.Time    // since when the two copies have been out of sync
+	idleState        *state.State // the State for which the last round found the copies in sync and nothing to do
+	traffic          drbd.Traffic // DRBD's counters at the last round
+	unansweredRounds int          // consecutive rounds without a write acknowledged by the replica; not a time, so that a pause of this machine does not count
 
-	closing  atomic.Bool // the disk is being unmounted
-	opening  atomic.Bool // it is being mounted, which must not be held
-	serves   atomic.Bool // it is mounted, and obeys a rule for programs
-	marking  sync.Mutex  // held while marks are proposed
-	ensuring sync.Mutex  // held while relay or syncer are looked after
+	unmounting      atomic.Bool // the disk is being unmounted
+	mounting        atomic.Bool // the disk is being mounted, so its writes must not be blocked
+	usable          atomic.Bool // the disk is mounted, its commit rule is in force, and services may use it
+	proposalMu      sync.Mutex  // held while changes of the replica's status are proposed
+	helperProcessMu sync.Mutex  // held while the relay or syncer process is checked or started
 }
 
-func (x *mirror) keepGuard(ctx context.Context) {
-	var aside sync.WaitGroup // a process that hangs must not delay a round
+func (x *mirror) runWriteGuard(ctx context.Context) {
+	var aside sync.WaitGroup // a separate goroutine, so that a hung helper process does not delay the guard
 	defer aside.Wait()
-	aside.Go(func() { x.repeat(ctx, streamingPoll, x.ensureProcesses) })
-	x.repeat(ctx, guardPoll, x.round)
+	aside.Go(func() { x.runPeriodically(ctx, streamingPollInterval, x.ensureRelayAndSyncer) })
+	x.runPeriodically(ctx, guardPollInterval, x.runGuardRound)
 }
 
-func (x *mirror) repeat(ctx context.Context, every time.Duration, step func(context.Context) error) {
+func (x *mirror) runPeriodically(ctx context.Context, every time.Duration, step func(context.Context) error) {
 	for complaint := ""; ctx.Err() == nil; wait.For(ctx, every) {
 		if err := step(ctx); err != nil && err.Error() != complaint && ctx.Err() == nil {
 			complaint = err.Error()
@@ -58,82 +58,82 @@ func (x *mirror) repeat(ctx context.Context, every time.Duration, step func(cont
 	}
 }
 
-func (x *mirror) round(ctx context.Context) error {
-	x.obeying.Lock()
-	defer x.obeying.Unlock()
-	own, traffic, err := x.lookWithTraffic()
+func (x *mirror) runGuardRound(ctx context.Context) error {
+	x.roundMu.Lock()
+	defer x.roundMu.Unlock()
+	own, traffic, err := x.observeCopyAndTraffic()
 	if err != nil || own.Disk <= reconcile.DiskDown {
 		return err
 	}
-	s := x.cfg.Cluster.State() // after the look: an older one could lack the promotion that was seen
-	x.countUnanswered(own, traffic)
-	if s == x.calm && own.Link == reconcile.LinkInSync && x.serves.Load() && !x.replicaHangs() {
+	s := x.cfg.Cluster.State() // read after the disk's status: an older State could lack a promotion that the disk already shows
+	x.countUnansweredRounds(own, traffic)
+	if s == x.idleState && own.Link == reconcile.LinkInSync && x.usable.Load() && !x.isReplicaUnresponsive() {
 		return nil
 	}
-	x.calm = nil
+	x.idleState = nil
 	switch reconcile.NextForMirror(s, x.component, x.cfg.Node, own) {
 	case reconcile.MirrorAbandon:
 		return x.abandonLocked(ctx, "this node is no longer the mirror's primary")
 	case reconcile.MirrorLead, reconcile.MirrorUnlink:
-		return x.lead(ctx, s, own)
+		return x.enforceCommitRule(ctx, s, own)
 	default:
-		return x.noteAhead(own)
+		return x.recordIfAheadOfPrimary(own)
 	}
 }
 
-func (x *mirror) countUnanswered(own reconcile.MirrorCopy, traffic drbd.Traffic) {
+func (x *mirror) countUnansweredRounds(own reconcile.MirrorCopy, traffic drbd.Traffic) {
 	earlier := x.traffic
 	x.traffic = traffic
-	x.unanswered++
+	x.unansweredRounds++
 	if !own.Primary || own.Link < reconcile.LinkUp || x.traffic.PeerAdvanced(earlier) {
-		x.unanswered = 0
+		x.unansweredRounds = 0
 	}
 }
 
-func (x *mirror) replicaHangs() bool { return x.unanswered >= hangRounds }
+func (x *mirror) isReplicaUnresponsive() bool { return x.unansweredRounds >= maxUnansweredRounds }
 
-func (x *mirror) lead(ctx context.Context, s *state.State, own reconcile.MirrorCopy) error {
+func (x *mirror) enforceCommitRule(ctx context.Context, s *state.State, own reconcile.MirrorCopy) error {
 	alone := reconcile.WritesAlone(s, x.component, x.cfg.Node)
-	if !own.Primary || x.opening.Load() && !alone {
+	if !own.Primary || x.mounting.Load() && !alone {
 		return nil
 	}
 	if err := x.disk.Hold(ctx, !alone); err != nil {
 		return err
 	}
-	if alone && x.replicaHangs() { // DRBD waits for a connected peer, whatever the rule
-		if err := x.unlink(ctx); err != nil {
+	if alone && x.isReplicaUnresponsive() { // DRBD waits for a connected peer even if the commit rule allows writing alone
+		if err := x.disconnectFromPeer(ctx); err != nil {
 			return err
 		}
 		x.emit(api.EventReplica, x.component, "the mirror continues without %s, whose disk does not answer", s.NodeName(own.Partner))
 	}
 	unstored := x.storeRule(s)
-	own, err := x.look()
+	own, err := x.observeCopy()
 	if err != nil {
 		return err
 	}
 	all := s.Replication.At(x.component)
-	x.serves.Store(!x.opening.Load() && !x.closing.Load() && !all.Promoting && own.Lineage == all.Lineage())
+	x.usable.Store(!x.mounting.Load() && !x.unmounting.Load() && !all.Promoting && own.Lineage == all.Lineage())
 
 	var stream reconcile.Stream
 	if own.Link == reconcile.LinkInSync {
-		x.apart = time.Time{}
+		x.outOfSyncSince = time.Time{}
 	} else {
-		x.apart = cmp.Or(x.apart, time.Now())
-		stream.Stalled = time.Since(x.apart)
+		x.outOfSyncSince = cmp.Or(x.outOfSyncSince, time.Now())
+		stream.Stalled = time.Since(x.outOfSyncSince)
 	}
-	if x.replicaHangs() {
+	if x.isReplicaUnresponsive() {
 		stream.Stalled = reconcile.ReplicaTimeout
 	}
 	marks := reconcile.MirrorMarks(s, x.component, x.cfg.Node, own, stream, x.cfg.SoleVoter())
-	if len(marks) == 0 && unstored == nil && x.apart.IsZero() && !x.Held(x.system) {
-		x.calm = s
+	if len(marks) == 0 && unstored == nil && x.outOfSyncSince.IsZero() && !x.Held(x.system) {
+		x.idleState = s
 	}
 	for _, mark := range marks {
-		if survivesBoot := unstored == nil || mark.Status == state.Async; survivesBoot && x.marking.TryLock() {
+		if survivesBoot := unstored == nil || mark.Status == state.Async; survivesBoot && x.proposalMu.TryLock() {
 			go func() {
-				defer x.marking.Unlock()
+				defer x.proposalMu.Unlock()
 				if mark.Status != state.Sync || x.flushReplica(ctx, mark.Replica) == nil {
-					_ = x.propose(ctx, mark) // each round tries
+					_ = x.propose(ctx, mark) // retried in the next round
 				}
 			}()
 		}
@@ -141,25 +141,25 @@ func (x *mirror) lead(ctx context.Context, s *state.State, own reconcile.MirrorC
 	return unstored
 }
 
-// storeRule stores the rule at each revision, even an equal one. Else a State from in between could replace it after a boot.
+// storeRule saves the commit rule at every revision, even if it is unchanged. Otherwise an outdated State could replace the rule after a reboot.
 func (x *mirror) storeRule(s *state.State) error {
 	all := s.Replication.At(x.component)
 	now := fmt.Sprint(s.Cluster.Epoch, all.Revision, reconcile.WritesAlone(s, x.component, x.cfg.Node), all.Promoting)
-	if now == x.ruled {
+	if now == x.storedRule {
 		return nil
 	}
-	err := x.note(func(n *notes) {
-		x.adopt(n, s)
+	err := x.updatePairRecord(func(n *pairRecord) {
+		x.recordRuleAndLineage(n, s)
 		n.Ahead = false
 	})
 	if err == nil {
-		x.ruled = now
+		x.storedRule = now
 	}
 	return err
 }
 
-// noteAhead remembers that the primary has lost its disk. After a boot, that disk may not know.
-func (x *mirror) noteAhead(own reconcile.MirrorCopy) error {
+// recordIfAheadOfPrimary records on the replica that the primary's disk has failed and misses writes. After a reboot, that disk may look intact.
+func (x *mirror) recordIfAheadOfPrimary(own reconcile.MirrorCopy) error {
 	if own.Ahead || own.Link != reconcile.LinkUp {
 		return nil
 	}
@@ -168,14 +168,14 @@ func (x *mirror) noteAhead(own reconcile.MirrorCopy) error {
 	if err != nil || !standsIn {
 		return err
 	}
-	return x.note(func(n *notes) { n.Ahead = true })
+	return x.updatePairRecord(func(n *pairRecord) { n.Ahead = true })
 }
 
-func (x *mirror) ensureProcesses(ctx context.Context) (err error) {
-	if linkOf(x.statusOf(x.system)) != reconcile.Unlinked {
+func (x *mirror) ensureRelayAndSyncer(ctx context.Context) (err error) {
+	if linkStateOf(x.diskStatus(x.system)) != reconcile.Unlinked {
 		err = x.ensureRelay(ctx)
 	}
-	staysMounted := func() bool { return !x.closing.Load() && x.statusOf(x.system).Mounted }
+	staysMounted := func() bool { return !x.unmounting.Load() && x.diskStatus(x.system).Mounted }
 	if !staysMounted() {
 		return err
 	}
@@ -187,31 +187,31 @@ func (x *mirror) ensureProcesses(ctx context.Context) (err error) {
 }
 
 func (x *mirror) ensureSyncer(ctx context.Context) error {
-	x.ensuring.Lock()
-	defer x.ensuring.Unlock()
+	x.helperProcessMu.Lock()
+	defer x.helperProcessMu.Unlock()
 	return syncer.Ensure(ctx, x.cfg.Mirror.DataDir, x.system, x.disk.MountPoint())
 }
 
-// Abandon ends the programs on a system's mirror, and then takes it down. No write that is held succeeds.
+// Abandon kills the processes that use a system's mirror, and then takes the disk down. All blocked writes fail.
 func (m *Manager) Abandon(ctx context.Context, system, why string) error {
-	x := m.mirror(state.MirrorKey(system))
-	x.obeying.Lock()
-	defer x.obeying.Unlock()
-	if !x.statusOf(system).Primary {
+	x := m.mirrorFor(state.MirrorKey(system))
+	x.roundMu.Lock()
+	defer x.roundMu.Unlock()
+	if !x.diskStatus(system).Primary {
 		return nil
 	}
 	return x.abandonLocked(ctx, why)
 }
 
-// abandonLocked outlasts ctx: half of it would leave a file system mounted that fails every call.
+// abandonLocked implements Abandon. It ignores the cancellation of ctx, because stopping halfway would leave a broken file system mounted.
 func (x *mirror) abandonLocked(ctx context.Context, why string) error {
-	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), abandonWithin)
+	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), abandonTimeout)
 	defer cancel()
-	x.serves.Store(false)
-	x.closing.Store(true)
-	defer x.closing.Store(false)
+	x.usable.Store(false)
+	x.unmounting.Store(true)
+	defer x.unmounting.Store(false)
 	defer x.cfg.Mirror.Changed()
-	defer signal(x.wake)
+	defer notifyNonBlocking(x.wake)
 	if err := syncer.Kill(x.cfg.Mirror.DataDir, x.system); err != nil {
 		return err
 	}
@@ -223,39 +223,39 @@ func (x *mirror) abandonLocked(ctx context.Context, why string) error {
 	return nil
 }
 
-// GuardShutdown follows Run when the machine shuts down. Until ctx ends, writes are held only briefly: they would keep it from ending.
+// GuardShutdown takes over from Run while the machine shuts down. It abandons any mirror whose writes stay blocked, which would hang the shutdown.
 func (m *Manager) GuardShutdown(ctx context.Context) {
 	for _, x := range m.mirrorsOnDisk() {
-		go x.keepGuard(ctx)
+		go x.runWriteGuard(ctx)
 		go func() {
-			for flowed := time.Now(); ctx.Err() == nil; wait.For(ctx, guardPoll) {
+			for flowed := time.Now(); ctx.Err() == nil; wait.For(ctx, guardPollInterval) {
 				if !m.Held(x.system) {
 					flowed = time.Now()
-				} else if time.Since(flowed) > shutdownHold {
-					_ = m.Abandon(ctx, x.system, "the machine is shutting down while writes to the mirror are blocked") // each look tries
+				} else if time.Since(flowed) > maxShutdownDelay {
+					_ = m.Abandon(ctx, x.system, "the machine is shutting down while writes to the mirror are blocked") // retried at the next check
 				}
 			}
 		}()
 	}
 }
 
-// shutDown takes the copy down once the programs have stopped. A replica leaves the record first, so that no write waits for it.
+// shutDown takes this node's copy down after the services have stopped. A replica first marks itself as out of sync, so that no write waits for it.
 func (x *mirror) shutDown(ctx context.Context) error {
-	own, err := x.look()
+	own, err := x.observeCopy()
 	if err != nil || own.Disk == reconcile.NoDisk {
 		return err
 	}
 	s := x.cfg.Cluster.State()
 	me, named := s.Replication.At(x.component).Replica(x.cfg.Node)
 	if named && own.Link == reconcile.LinkInSync && !s.PolicyOf(x.component).Strict {
-		_ = x.markAsync(ctx, x.component, me) // else the primary does
+		_ = x.markAsync(ctx, x.component, me) // if this fails, the primary marks the replica itself
 	}
 	if own.Primary {
 		if err := x.demote(ctx); err != nil {
 			return x.Abandon(ctx, x.system, "the machine is shutting down: "+err.Error())
 		}
 	}
-	if err := x.down(ctx); err != nil {
+	if err := x.detachDisk(ctx); err != nil {
 		return err
 	}
 	return x.recordCleanStop(ctx)

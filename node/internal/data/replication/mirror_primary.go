@@ -18,56 +18,56 @@ import (
 	"github.com/isonomia-mesh/isonomia/node/disk"
 )
 
-// mountPatience is how long a start waits for the mirror before it counts as failed.
-const mountPatience = time.Minute
+// mountTimeout is how long a starting service waits for its mirror to be mounted before the start fails.
+const mountTimeout = time.Minute
 
 var errDiskGone = errors.New("the mirror's disk is missing")
 
-// PrepareMirror returns when this node could have the primary of a system's mirror. A new disk is made and mounted, with room for
-// so many bytes, so that data can be copied to it while their programs run.
+// PrepareMirror waits until this node could become the primary of a system's mirror. If the mirror is new, it creates and mounts a disk with room for
+// the given bytes, so that the services' data can be copied onto it while they run.
 func (m *Manager) PrepareMirror(ctx context.Context, system string, bytes int64) error {
 	if err := drbd.Check(ctx); err != nil {
 		return err
 	}
-	x := m.mirror(state.MirrorKey(system))
-	signal(m.ended) // so that its loops run
+	x := m.mirrorFor(state.MirrorKey(system))
+	notifyNonBlocking(m.ended) // wakes Run, which starts the new mirror's loops
 	if m.cfg.Cluster.State().Custody.Has(x.component) {
 		return x.awaitSync(ctx)
 	}
 	defer m.Exclude(x.component)()
-	return x.open(ctx, bytes)
+	return x.mount(ctx, bytes)
 }
 
-// AwaitMirror returns when programs may work on a system's mirror.
+// AwaitMirror waits until a system's mirror is mounted on this node and services may use it.
 func (m *Manager) AwaitMirror(ctx context.Context, system string) error {
-	x := m.mirror(state.MirrorKey(system))
-	if !wait.Retry(ctx, mountPatience, busyPoll/2, func() bool { return x.serves.Load() && m.statusOf(system).Mounted }) {
+	x := m.mirrorFor(state.MirrorKey(system))
+	if !wait.Retry(ctx, mountTimeout, busyPollInterval/2, func() bool { return x.usable.Load() && m.diskStatus(system).Mounted }) {
 		return fmt.Errorf("%s, which stores the service's data, is not mounted on this node", state.MirrorService)
 	}
 	return nil
 }
 
-// open mounts the disk. If it carries nothing yet, it makes one with room for so many bytes. The caller holds Exclude.
-func (x *mirror) open(ctx context.Context, bytes int64) error {
-	err := x.tryOpen(ctx, bytes)
+// mount mounts the mirrored disk as primary. For a mirror without data, it creates a disk with room for the given bytes. The caller holds Exclude.
+func (x *mirror) mount(ctx context.Context, bytes int64) error {
+	err := x.tryMount(ctx, bytes)
 	switch {
-	case errors.Is(err, drbd.ErrDamaged): // it must not overwrite the other copy, nor count as equal to it later
-		x.unmountable.Store(new(err.Error()))
-		ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), abandonWithin)
+	case errors.Is(err, drbd.ErrDamaged): // a damaged copy must not overwrite the other copy, or later count as identical to it
+		x.mountError.Store(new(err.Error()))
+		ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), abandonTimeout)
 		defer cancel()
 		return errors.Join(err, x.disk.Close(ctx), x.stopRelay())
 	case errors.Is(err, errDiskGone):
-		x.unmountable.Store(new(err.Error()))
+		x.mountError.Store(new(err.Error()))
 	case ctx.Err() == nil:
-		x.unmountable.Store(nil)
+		x.mountError.Store(nil)
 	}
 	return err
 }
 
-func (x *mirror) tryOpen(ctx context.Context, bytes int64) error {
+func (x *mirror) tryMount(ctx context.Context, bytes int64) error {
 	s := x.cfg.Cluster.State()
 	all, exists := s.Replication.Get(x.component)
-	own, err := x.look()
+	own, err := x.observeCopy()
 	switch {
 	case err != nil:
 		return err
@@ -82,7 +82,7 @@ func (x *mirror) tryOpen(ctx context.Context, bytes int64) error {
 	case own.Mounted:
 		return nil
 	case own.Disk != reconcile.DiskCurrent:
-		err = x.checkReplica(ctx, own, all.Promoting)
+		err = x.checkReplicaIsNotAhead(ctx, own, all.Promoting)
 	}
 	if err != nil {
 		return err
@@ -90,22 +90,22 @@ func (x *mirror) tryOpen(ctx context.Context, bytes int64) error {
 	return x.promote(ctx, !exists || all.Promoting)
 }
 
-// checkReplica returns nil when a primary whose disk has been down may go on with it, because its replica has no better copy.
-func (x *mirror) checkReplica(ctx context.Context, own reconcile.MirrorCopy, isPromoting bool) error {
+// checkReplicaIsNotAhead returns nil if a primary whose disk was down may keep using it, because the replica has no better copy.
+func (x *mirror) checkReplicaIsNotAhead(ctx context.Context, own reconcile.MirrorCopy, isPromoting bool) error {
 	if own.Disk == reconcile.DiskFailed {
-		if err := x.down(ctx); err != nil {
+		if err := x.detachDisk(ctx); err != nil {
 			return err
 		}
 	}
-	if err := x.settleTrust(ctx); err != nil {
+	if err := x.checkCleanStop(ctx); err != nil {
 		return err
 	}
-	own, err := x.look()
+	own, err := x.observeCopy()
 	if err != nil || isPromoting && own.Partner != "" {
 		return err
 	}
-	inspect := func(context.Context) (state.ServerCopy, error) { return state.ServerCopy{Clean: isPromoting}, nil } // a promotion waits for nobody
-	_, err = x.compare(ctx, x.component, inspect, func(s *state.State, copies reconcile.Copies) bool {
+	inspect := func(context.Context) (state.ServerCopy, error) { return state.ServerCopy{Clean: isPromoting}, nil } // a promotion does not wait for the other node
+	_, err = x.compareWithReplicas(ctx, x.component, inspect, func(s *state.State, copies reconcile.Copies) bool {
 		return reconcile.YieldsToReplica(s, x.component, own, copies)
 	})
 	return err
@@ -116,30 +116,30 @@ func (x *mirror) create(ctx context.Context, s *state.State, former reconcile.Mi
 		if err := x.Abandon(ctx, x.system, "the cluster no longer uses this copy of the mirror, so a new mirror is created in its place"); err != nil {
 			return err
 		}
-		if err := x.salvage(ctx, former); err != nil {
+		if err := x.saveAndRemove(ctx, former); err != nil {
 			return err
 		}
 	}
-	if err := x.admit(size); err != nil {
+	if err := x.checkDiskBudget(size); err != nil {
 		return err
 	}
 	if err := x.disk.Create(ctx, size); err != nil {
 		return err
 	}
-	return x.note(func(n *notes) {
-		*n = notes{Version: notesVersion}
-		x.adopt(n, s)
+	return x.updatePairRecord(func(n *pairRecord) {
+		*n = pairRecord{Version: pairRecordVersion}
+		x.recordRuleAndLineage(n, s)
 	})
 }
 
-// promote leaves the rule to the guard, unless no program can run yet.
+// promote makes this copy DRBD's primary and mounts it. Writes stay blocked until the guard releases them, unless no service can be running yet.
 func (x *mirror) promote(ctx context.Context, isUnused bool) error {
-	x.serves.Store(false)
-	x.opening.Store(true)
+	x.usable.Store(false)
+	x.mounting.Store(true)
 	defer x.cfg.Mirror.Changed()
-	defer x.opening.Store(false)
+	defer x.mounting.Store(false)
 	x.cfg.Mirror.Mounting(x.system)
-	if err := x.up(ctx); err != nil {
+	if err := x.attachDisk(ctx); err != nil {
 		return err
 	}
 	if err := x.disk.Hold(ctx, !isUnused); err != nil {
@@ -151,36 +151,36 @@ func (x *mirror) promote(ctx context.Context, isUnused bool) error {
 	return x.ensureSyncer(ctx)
 }
 
-func (x *mirror) up(ctx context.Context) error {
-	if x.statusOf(x.system).Up {
+func (x *mirror) attachDisk(ctx context.Context) error {
+	if x.diskStatus(x.system).Up {
 		return nil
 	}
-	if err := x.settleTrust(ctx); err != nil {
+	if err := x.checkCleanStop(ctx); err != nil {
 		return err
 	}
 	return x.disk.Up(ctx)
 }
 
 func (x *mirror) demote(ctx context.Context) error {
-	x.obeying.Lock() // so that no round says that it serves
-	x.closing.Store(true)
-	x.serves.Store(false)
-	x.obeying.Unlock()
+	x.roundMu.Lock() // so that a concurrent guard round does not mark the disk as usable again
+	x.unmounting.Store(true)
+	x.usable.Store(false)
+	x.roundMu.Unlock()
 	defer x.cfg.Mirror.Changed()
-	defer x.closing.Store(false)
+	defer x.unmounting.Store(false)
 	if err := syncer.Kill(x.cfg.Mirror.DataDir, x.system); err != nil {
 		return err
 	}
 	return x.disk.Demote(ctx)
 }
 
-// keepUnclaimed mounts a disk that no instance does, and deletes it when the last state has left.
-func (x *mirror) keepUnclaimed(ctx context.Context, s *state.State, own reconcile.MirrorCopy) error {
+// maintainUnusedDisk keeps the mirror mounted while no instance uses it, and deletes it once it holds no service's data.
+func (x *mirror) maintainUnusedDisk(ctx context.Context, s *state.State, own reconcile.MirrorCopy) error {
 	if !reconcile.MountsUnclaimed(s, x.component, x.cfg.Node) || x.cfg.Offline() {
 		return nil
 	}
 	if !reconcile.IsMirrorSpent(s, x.component) {
-		return x.open(ctx, 0)
+		return x.mount(ctx, 0)
 	}
 	if !x.inUse.TryLock() {
 		return nil
@@ -194,47 +194,47 @@ func (x *mirror) keepUnclaimed(ctx context.Context, s *state.State, own reconcil
 	if err := x.remove(ctx); err != nil {
 		return err
 	}
-	_, _ = x.ask(ctx, own.Partner, requestTimeout, Question{Kind: askRetire, Component: x.component}) // else it saves its copy first
+	_, _ = x.ask(ctx, own.Partner, requestTimeout, Question{Kind: askDeleteCopy, Component: x.component}) // if this fails, the replica saves its copy before deleting it
 	return x.propose(ctx, state.GiveUpState{System: x.system, Service: state.MirrorService, Container: state.MirrorContainer, Node: x.cfg.Node, Epoch: s.Nodes.At(x.cfg.Node).Epoch})
 }
 
-// MirrorOffer is what a replica needs to connect.
+// MirrorOffer holds the parameters that a mirror's replica needs to connect to its primary.
 type MirrorOffer struct {
 	Secret string `json:"secret"`
 	Size   int64  `json:"size"`
 }
 
-// offer waits for a replica from now on. The log has it as Async first, which also proves that this node has the primary.
-func (x *mirror) offer(ctx context.Context, replica state.Replica) (MirrorOffer, error) {
-	own, err := x.look()
+// offerConnection makes DRBD accept a replica. It first marks the replica as Async in the Raft log, which also proves that this node is the primary.
+func (x *mirror) offerConnection(ctx context.Context, replica state.Replica) (MirrorOffer, error) {
+	own, err := x.observeCopy()
 	if err != nil || !own.IsSource() {
-		return MirrorOffer{}, errors.Join(errNoSource, err)
+		return MirrorOffer{}, errors.Join(errPrimaryUnavailable, err)
 	}
 	if own.Partner != replica.Node {
-		if err := x.unlink(ctx); err != nil {
+		if err := x.disconnectFromPeer(ctx); err != nil {
 			return MirrorOffer{}, err
 		}
 		own.Link = reconcile.Unlinked
-		err = x.note(func(n *notes) {
+		err = x.updatePairRecord(func(n *pairRecord) {
 			n.Partner = replica.Node
 			n.Secret = rand.Text()
 		})
 	}
-	offer := MirrorOffer{Secret: x.notes.Load().Secret, Size: x.statusOf(x.system).Size}
+	offer := MirrorOffer{Secret: x.cachedRecord.Load().Secret, Size: x.diskStatus(x.system).Size}
 	if err != nil || own.Link != reconcile.Unlinked {
 		return offer, err
 	}
 	if err := x.markAsync(ctx, x.component, replica); err != nil {
 		return offer, err
 	}
-	return offer, x.link(ctx, offer.Secret, false)
+	return offer, x.connectToPeer(ctx, offer.Secret, false)
 }
 
-// HandOverMirror unmounts a mirror whose programs have stopped, and returns the node that can go on with it. It fails if none
-// will soon: a mirror has no snapshot by which it could move.
+// HandOverMirror unmounts a mirror whose services have stopped, and returns the node that takes it over. It fails if no replica is in sync soon,
+// because a mirror cannot move by snapshot.
 func (m *Manager) HandOverMirror(ctx context.Context, r state.Instance) (to string, err error) {
-	x := m.mirror(r.CustodyKey())
-	for linked := time.Now(); ctx.Err() == nil && time.Since(linked) < primaryPatience; wait.For(ctx, guardPoll) {
+	x := m.mirrorFor(r.CustodyKey())
+	for linked := time.Now(); ctx.Err() == nil && time.Since(linked) < switchoverSetupTimeout; wait.For(ctx, guardPollInterval) {
 		s := m.cfg.Cluster.State()
 		to = state.SwitchoverTo(s, s.Instances.At(r.Key))
 		if to == m.cfg.Node || s.Replication.At(x.component).Primary != m.cfg.Node {
@@ -251,47 +251,47 @@ func (m *Manager) HandOverMirror(ctx context.Context, r state.Instance) (to stri
 	return "", errors.New("the mirror's replica on the destination node is not in sync, so the mirror cannot move there yet")
 }
 
-// tryHandOver keeps the primary for as long as the replica has to catch up.
+// tryHandOver unmounts the disk if the replica is in sync and the Raft log agrees. Otherwise it keeps the disk mounted, so the replica can catch up.
 func (x *mirror) tryHandOver(ctx context.Context, logAgrees bool) (done bool, _ error) {
 	defer x.Exclude(x.component)()
-	if !logAgrees || linkOf(x.statusOf(x.system)) != reconcile.LinkInSync {
-		return false, x.open(ctx, 0)
+	if !logAgrees || linkStateOf(x.diskStatus(x.system)) != reconcile.LinkInSync {
+		return false, x.mount(ctx, 0)
 	}
 	err := x.demote(ctx)
-	return linkOf(x.statusOf(x.system)) == reconcile.LinkInSync, err
+	return linkStateOf(x.diskStatus(x.system)) == reconcile.LinkInSync, err
 }
 
-// watchPrimary also ends a primary that is replaced while its failing disk keeps that from its State.
+// watchPrimary reports the primary's health. It also shuts down a primary that was replaced while a failing disk kept its State from updating.
 func (x *mirror) watchPrimary(ctx context.Context) {
 	for ctx.Err() == nil {
-		x.watch(ctx, x.vitals, new(atomic.Bool))
+		x.monitorPrimaryHealth(ctx, x.checkPrimaryHealth, new(atomic.Bool))
 		if ctx.Err() == nil {
-			_ = x.Abandon(ctx, x.system, "a replica has been promoted in place of this primary") // so does the end of its lease
+			_ = x.Abandon(ctx, x.system, "a replica has been promoted in place of this primary") // if this fails, the expiry of the lease has the same effect
 		}
 	}
 }
 
-func (x *mirror) vitals(_ context.Context, r state.Instance) state.Vitals {
-	switch status, why := x.statusOf(x.system), x.unmountable.Load(); {
+func (x *mirror) checkPrimaryHealth(_ context.Context, r state.Instance) state.Vitals {
+	switch status, why := x.diskStatus(x.system), x.mountError.Load(); {
 	case why != nil && !status.Mounted:
 		return state.Vitals{Fault: *why, Cause: state.MirrorDoesNotMount}
 	case r.Phase == state.Failed:
 		return state.Vitals{Fault: "the mirrored disk cannot be opened: " + r.Reason}
 	case status.Up && status.Disk == drbd.Diskless:
-		return state.Vitals{Fault: faultOfDisk, Cause: reconcile.MirrorDiskFails}
-	case status.Traffic.AtDisk > 0 && status.Traffic.AtPeer == 0 && !status.Held: // otherwise the requests may be waiting for the replica
-		return state.Vitals{Stall: stallOfDisk, Progress: fmt.Sprint(status.Traffic.Completed), Cause: reconcile.MirrorDiskFails}
-	case x.diskFails():
-		return state.Vitals{Fault: faultOfDisk, Cause: reconcile.MirrorDiskFails}
+		return state.Vitals{Fault: diskFaultMessage, Cause: reconcile.MirrorDiskFails}
+	case status.Traffic.AtDisk > 0 && status.Traffic.AtPeer == 0 && !status.Held: // only then is the local disk at fault: other requests may be waiting for the replica
+		return state.Vitals{Stall: diskStallMessage, Progress: fmt.Sprint(status.Traffic.Completed), Cause: reconcile.MirrorDiskFails}
+	case x.isDiskFailing():
+		return state.Vitals{Fault: diskFaultMessage, Cause: reconcile.MirrorDiskFails}
 	case !status.Mounted:
 		return state.Vitals{Fault: "the mirrored disk is not mounted"}
 	}
 	return state.Vitals{}
 }
 
-// admit returns an error that is disk.IsFull unless the copy may grow to a size.
-func (x *mirror) admit(size int64) error {
-	if err := disk.WithinBudget(x.cfg.Mirror.DataDir, size-x.statusOf(x.system).Reserved); err != nil {
+// checkDiskBudget returns an error for which disk.IsFull is true if this node lacks the space to grow its copy of the mirror to size.
+func (x *mirror) checkDiskBudget(size int64) error {
+	if err := disk.WithinBudget(x.cfg.Mirror.DataDir, size-x.diskStatus(x.system).Reserved); err != nil {
 		return fmt.Errorf("%s does not have enough disk space for a mirror of %s: %w", x.cfg.Cluster.State().NodeName(x.cfg.Node), units.Bytes(size), err)
 	}
 	return nil

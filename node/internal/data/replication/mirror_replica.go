@@ -14,48 +14,48 @@ import (
 	"github.com/isonomia-mesh/isonomia/node/api"
 )
 
-// offerTimeout allows for a proposal, and for the start of the relay.
+// offerTimeout gives the primary time to commit a Raft proposal and start its relay before it answers.
 const offerTimeout = 4 * requestTimeout
 
 var (
-	errUnconfirmed = errors.New(reconcile.Unconfirmed)
-	errNoSource    = errors.New("the mirror's primary is not available")
+	errCopyUnconfirmed    = errors.New(reconcile.Unconfirmed)
+	errPrimaryUnavailable = errors.New("the mirror's primary is not available")
 )
 
-// follower is what the passes of a mirror remember.
-type follower struct {
-	problem    string
-	holdup     holdup
-	retryAfter time.Time // of a salvage
+// followerState holds the errors and retry time that a mirror's control loop remembers between iterations.
+type followerState struct {
+	problem     string
+	errorStreak errorStreak
+	retryAfter  time.Time // earliest time for the next attempt to save an old copy
 }
 
 func (x *mirror) stepAsFollower(ctx context.Context, s *state.State, step reconcile.MirrorStep, own reconcile.MirrorCopy) error {
 	me, _ := s.Replication.At(x.component).Replica(x.cfg.Node)
 	switch step {
 	case reconcile.MirrorPromote:
-		if err := x.unlink(ctx); err != nil {
+		if err := x.disconnectFromPeer(ctx); err != nil {
 			return err
 		}
-		if own, err := x.look(); err != nil || reconcile.NextForMirror(s, x.component, x.cfg.Node, own) != step {
-			return err // its disk has failed just before
+		if own, err := x.observeCopy(); err != nil || reconcile.NextForMirror(s, x.component, x.cfg.Node, own) != step {
+			return err // the local disk failed just before the disconnect
 		}
 		promote, _, _ := reconcile.Promotion(s, x.component, x.cfg.Node)
 		return asTransient(x.propose(ctx, promote))
 	case reconcile.MirrorDecline:
-		return errUnconfirmed
+		return errCopyUnconfirmed
 	case reconcile.MirrorWithdraw:
 		return asTransient(x.markAsync(ctx, x.component, me))
 	case reconcile.MirrorFollow:
-		return x.follow(ctx, s, own)
+		return x.followPrimary(ctx, s, own)
 	case reconcile.MirrorSave:
-		return x.saveDiffering(ctx, me)
+		return x.saveDifferingCopy(ctx, me)
 	case reconcile.MirrorDown:
 		if own.Disk == reconcile.DiskFailed {
-			return errors.Join(errors.New("its disk fails"), x.down(ctx))
+			return errors.Join(errors.New("its disk fails"), x.detachDisk(ctx))
 		}
-		return x.down(ctx)
+		return x.detachDisk(ctx)
 	case reconcile.MirrorSalvage:
-		return x.salvage(ctx, own)
+		return x.saveAndRemove(ctx, own)
 	case reconcile.MirrorDelete:
 		return x.remove(ctx)
 	default:
@@ -67,73 +67,73 @@ func asTransient(err error) error {
 	if err == nil {
 		return nil
 	}
-	return transient{err}
+	return transientError{err}
 }
 
-// follow has the copy catch up with the primary.
-func (x *mirror) follow(ctx context.Context, s *state.State, own reconcile.MirrorCopy) error {
+// followPrimary connects this node's copy of the mirror to the primary, so that it catches up.
+func (x *mirror) followPrimary(ctx context.Context, s *state.State, own reconcile.MirrorCopy) error {
 	all := s.Replication.At(x.component)
-	if err := x.settleTrust(ctx); err != nil {
+	if err := x.checkCleanStop(ctx); err != nil {
 		return err
 	}
-	offer, err := x.askForOffer(ctx, all.Primary, own)
+	offer, err := x.requestOffer(ctx, all.Primary, own)
 	if err != nil {
-		return transient{err}
+		return transientError{err}
 	}
-	isKnown := own.Disk != reconcile.NoDisk && offer.Secret == x.notes.Load().Secret
-	if isReady := isKnown && !own.MustBeSaved() && offer.Size <= x.statusOf(x.system).Reserved; isReady && own.Link != reconcile.Unlinked {
-		return transient{fmt.Errorf("the replica cannot reach the primary: %s", cmp.Or(relay.Trouble(x.cfg.Mirror.DataDir, x.pairName()), "DRBD does not connect"))}
+	isKnown := own.Disk != reconcile.NoDisk && offer.Secret == x.cachedRecord.Load().Secret
+	if isReady := isKnown && !own.MustBeSaved() && offer.Size <= x.diskStatus(x.system).Reserved; isReady && own.Link != reconcile.Unlinked {
+		return transientError{fmt.Errorf("the replica cannot reach the primary: %s", cmp.Or(relay.Trouble(x.cfg.Mirror.DataDir, x.pairName()), "DRBD does not connect"))}
 	}
 
-	s = x.cfg.Cluster.State() // the offer may have changed the record
+	s = x.cfg.Cluster.State() // read State again: the primary may have changed the replica's status
 	now := s.Replication.At(x.component)
 	me, _ := now.Replica(x.cfg.Node)
 	if now.Lineage() != all.Lineage() || now.Primary != all.Primary || reconcile.NextForMirror(s, x.component, x.cfg.Node, own) != reconcile.MirrorFollow {
 		return nil
 	}
 	if err := x.markAsync(ctx, x.component, me); err != nil {
-		return transient{err}
+		return transientError{err}
 	}
 	if own.MustBeSaved() {
-		return x.salvage(ctx, own)
+		return x.saveAndRemove(ctx, own)
 	}
-	if err := x.fit(ctx, offer.Size, isKnown); err != nil {
+	if err := x.resizeToMatchPrimary(ctx, offer.Size, isKnown); err != nil {
 		return err
 	}
-	err = x.note(func(n *notes) {
-		x.adopt(n, s)
+	err = x.updatePairRecord(func(n *pairRecord) {
+		x.recordRuleAndLineage(n, s)
 		n.Partner = all.Primary
 		n.Secret = offer.Secret
 	})
 	if err != nil {
 		return err
 	}
-	if err := x.up(ctx); err != nil {
+	if err := x.attachDisk(ctx); err != nil {
 		return err
 	}
-	if err := x.link(ctx, offer.Secret, true); err != nil {
+	if err := x.connectToPeer(ctx, offer.Secret, true); err != nil {
 		return err
 	}
-	return transient{errors.New("the replica cannot reach the primary: DRBD has ended the connection")} // if that lasts
+	return transientError{errors.New("the replica cannot reach the primary: DRBD has ended the connection")} // reported only if the copy is still not connected after several attempts
 }
 
-// askForOffer gives up as soon as the copy has something else to do: a dead primary must not delay its own replacement.
-func (x *mirror) askForOffer(ctx context.Context, primary string, own reconcile.MirrorCopy) (MirrorOffer, error) {
+// requestOffer asks the primary for connection parameters. It stops once this node has another task, so a dead primary cannot delay a promotion.
+func (x *mirror) requestOffer(ctx context.Context, primary string, own reconcile.MirrorCopy) (MirrorOffer, error) {
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
 	go func() {
 		defer cancel()
 		for ctx.Err() == nil && reconcile.NextForMirror(x.cfg.Cluster.State(), x.component, x.cfg.Node, own) == reconcile.MirrorFollow {
-			wait.For(ctx, guardPoll)
+			wait.For(ctx, guardPollInterval)
 		}
 	}()
-	a, err := x.ask(ctx, primary, offerTimeout, Question{Kind: askOffer, Component: x.component})
+	a, err := x.ask(ctx, primary, offerTimeout, Question{Kind: askConnectionOffer, Component: x.component})
 	return a.Mirror, err
 }
 
-// fit gives the copy the primary's size. One that the primary has not kept track of begins anew.
-func (x *mirror) fit(ctx context.Context, size int64, isKnown bool) error {
-	if err := x.admit(size); err != nil {
+// resizeToMatchPrimary gives the copy the primary's size. If the primary has not tracked this copy's changes (isKnown), the copy is reset.
+func (x *mirror) resizeToMatchPrimary(ctx context.Context, size int64, isKnown bool) error {
+	if err := x.checkDiskBudget(size); err != nil {
 		return err
 	}
 	if err := x.disk.Down(ctx); err != nil {
@@ -145,24 +145,24 @@ func (x *mirror) fit(ctx context.Context, size int64, isKnown bool) error {
 	return x.disk.Blank(ctx, size)
 }
 
-// examine brings a copy up, if that is what it takes to know its DiskState.
-func (x *mirror) examine(ctx context.Context, own reconcile.MirrorCopy) (reconcile.MirrorCopy, error) {
+// observeAfterAttach attaches the disk if it is down, because DRBD reports a disk's state only while it is attached.
+func (x *mirror) observeAfterAttach(ctx context.Context, own reconcile.MirrorCopy) (reconcile.MirrorCopy, error) {
 	if own.Disk != reconcile.DiskDown {
 		return own, nil
 	}
-	if err := x.up(ctx); err != nil {
+	if err := x.attachDisk(ctx); err != nil {
 		return own, err
 	}
-	return x.look()
+	return x.observeCopy()
 }
 
-// inspect says whether a person could promote the copy, and whether it has more than the primary's disk.
+// inspect reports whether a user could promote this copy of the mirror, and whether it has writes that the primary's disk lacks.
 func (x *mirror) inspect(ctx context.Context) (state.ServerCopy, error) {
-	own, err := x.look()
-	if err == nil && own.Disk == reconcile.DiskDown { // only then it waits for a pass, which may itself be waiting for the primary that asks
+	own, err := x.observeCopy()
+	if err == nil && own.Disk == reconcile.DiskDown { // lock only in this case: the lock's holder may be waiting for the primary that is asking
 		defer x.Exclude(x.component)()
-		if own, err = x.look(); err == nil {
-			own, err = x.examine(ctx, own)
+		if own, err = x.observeCopy(); err == nil {
+			own, err = x.observeAfterAttach(ctx, own)
 		}
 	}
 	switch {
@@ -178,27 +178,27 @@ func (x *mirror) inspect(ctx context.Context) (state.ServerCopy, error) {
 	return state.ServerCopy{Standby: true, Current: own.Disk == reconcile.DiskCurrent && !own.Primary}, nil
 }
 
-// tell makes the error of a pass the replica's Problem.
-func (x *mirror) tell(ctx context.Context, err error) {
+// reportProblem publishes the error of the last loop iteration as the replica's Problem in State, or clears that problem.
+func (x *mirror) reportProblem(ctx context.Context, err error) {
 	s := x.cfg.Cluster.State()
 	switch {
 	case ctx.Err() != nil:
 		return
-	case errors.As(err, &transient{}):
+	case errors.As(err, &transientError{}):
 		x.cfg.Log.Debug("cannot keep this node's copy of a mirrored disk running", "system", x.system, "err", err)
-		x.noteHoldup(&x.holdup, s, err)
+		x.recordTransientError(&x.errorStreak, s, err)
 	case err != nil:
-		x.problem = x.complaint(x.problem, err)
+		x.problem = x.stableProblemText(x.problem, err)
 	case !x.cfg.Offline() && s.Replication.At(x.component).Failure == "":
 		x.problem = ""
-		x.holdup = holdup{}
+		x.errorStreak = errorStreak{}
 	}
-	x.reportReplica(ctx, 0, cmp.Or(x.problem, x.holdup.problem))
+	x.reportReplica(ctx, 0, cmp.Or(x.problem, x.errorStreak.problem))
 }
 
-// awaitSync returns when this node has the primary, or could take it by a switchover.
+// awaitSync waits until this node is the mirror's primary, or could become it by a switchover.
 func (x *mirror) awaitSync(ctx context.Context) error {
-	for ; ctx.Err() == nil; wait.For(ctx, guardPoll) {
+	for ; ctx.Err() == nil; wait.For(ctx, guardPollInterval) {
 		s := x.cfg.Cluster.State()
 		all, exists := s.Replication.Get(x.component)
 		switch me, _ := all.Replica(x.cfg.Node); {
@@ -211,30 +211,30 @@ func (x *mirror) awaitSync(ctx context.Context) error {
 	return ctx.Err()
 }
 
-// answer answers the other node of the pair.
-func (x *mirror) answer(ctx context.Context, from string, q Question) (a Answer, err error) {
-	if q.Kind == askOffer && !x.statusOf(x.system).Mounted { // its start holds the lock, and may be waiting for the replica that asks
-		return a, errNoSource
+// handlePeerRequest serves a request from the mirror's other node.
+func (x *mirror) handlePeerRequest(ctx context.Context, from string, q Question) (a Answer, err error) {
+	if q.Kind == askConnectionOffer && !x.diskStatus(x.system).Mounted { // do not wait for the lock: the starting primary holds it, and may be waiting for this replica
+		return a, errPrimaryUnavailable
 	}
-	if changesNothing := q.Kind == askFlush || q.Kind == askSums; !changesNothing {
+	if changesNothing := q.Kind == askFlush || q.Kind == askChecksums; !changesNothing {
 		defer x.Exclude(x.component)()
 	}
 	s := x.cfg.Cluster.State()
 	all := s.Replication.At(x.component)
 	asker, isReplica := all.Replica(from)
-	own, err := x.look()
+	own, err := x.observeCopy()
 	isOurPrimary := from == all.Primary && from == own.Partner && own.Lineage == all.Lineage() && !own.Primary
 	switch {
 	case err != nil:
-	case q.Kind == askOffer && isReplica && all.Primary == x.cfg.Node:
-		a.Mirror, err = x.offer(ctx, asker)
-	case q.Kind == askReserve && isOurPrimary:
-		err = x.reserve(ctx, q.Size)
+	case q.Kind == askConnectionOffer && isReplica && all.Primary == x.cfg.Node:
+		a.Mirror, err = x.offerConnection(ctx, asker)
+	case q.Kind == askReserveSpace && isOurPrimary:
+		err = x.reserveDiskSpace(ctx, q.Size)
 	case q.Kind == askFlush && isOurPrimary:
 		err = x.disk.Flush(ctx)
-	case q.Kind == askSums && isOurPrimary:
-		a, err = x.answerSums(ctx, q)
-	case q.Kind == askRetire && isOurPrimary && reconcile.IsMirrorSpent(s, x.component):
+	case q.Kind == askChecksums && isOurPrimary:
+		a, err = x.handleChecksumRequest(ctx, q)
+	case q.Kind == askDeleteCopy && isOurPrimary && reconcile.IsMirrorSpent(s, x.component):
 		err = x.remove(ctx)
 	default:
 		err = &api.Error{Code: api.CodeDenied, Message: fmt.Sprintf("%s does not share the mirror of %s with this node", s.NodeName(from), x.system)}

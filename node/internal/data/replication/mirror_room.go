@@ -17,25 +17,25 @@ import (
 )
 
 const (
-	roomPoll   = 500 * time.Millisecond
-	retryRoom  = 10 * time.Second
-	growWithin = time.Minute
+	freeSpacePollInterval = 500 * time.Millisecond
+	growRetryDelay        = 10 * time.Second
+	growTimeout           = time.Minute
 )
 
-// Room describes the file system of a mirror.
+// Room is the used and free space of a mirror's file system.
 type Room struct {
 	Used, Free int64
-	Cramped    string // why it does not grow, although it should
+	Cramped    string // why the mirror cannot grow although it should
 }
 
-// keepRoom grows a mounted disk before it is full, and closes one whose file system has shut itself down. Its repair mounts it again.
-func (x *mirror) keepRoom(ctx context.Context) {
+// monitorFreeSpace grows a mounted mirror before it is full. It also closes a disk whose file system has failed; the instance's repair remounts it.
+func (x *mirror) monitorFreeSpace(ctx context.Context) {
 	var attempts growthAttempts
-	for filled := int64(0); ctx.Err() == nil; wait.For(ctx, roomPoll) {
-		if !x.serves.Load() {
+	for filled := int64(0); ctx.Err() == nil; wait.For(ctx, freeSpacePollInterval) {
+		if !x.usable.Load() {
 			continue
 		}
-		status := x.statusOf(x.system)
+		status := x.diskStatus(x.system)
 		if status.Held {
 			continue
 		}
@@ -43,43 +43,43 @@ func (x *mirror) keepRoom(ctx context.Context) {
 			filled = status.Size
 		}
 		used, free, err := x.disk.Usage()
-		if errors.Is(err, syscall.EIO) && x.serves.Load() {
-			_ = x.Abandon(ctx, x.system, "the mirror's file system has failed") // each look tries
+		if errors.Is(err, syscall.EIO) && x.usable.Load() {
+			_ = x.Abandon(ctx, x.system, "the mirror's file system has failed") // retried at the next check
 		}
 		if err != nil {
 			continue
 		}
 		growth := plan.MirrorGrowth(x.cfg.Cluster.State(), x.component, used, free)
-		room := Room{Used: used, Free: free, Cramped: attempts.try(ctx, x, growth)}
+		room := Room{Used: used, Free: free, Cramped: attempts.tryGrow(ctx, x, growth)}
 		x.room.Store(&room)
 	}
 }
 
-// growthAttempts remembers a growth that has failed, so that it is not tried again at once.
+// growthAttempts remembers a failed attempt to grow a mirror, so that it is not repeated immediately.
 type growthAttempts struct {
 	reason     budget.GrowthReason
 	retryAfter time.Time
 	complaint  string
 }
 
-// try grows the mirror, and returns what its owner must hear if that fails.
-func (a *growthAttempts) try(ctx context.Context, x *mirror, growth budget.Growth) (complaint string) {
+// tryGrow grows the mirror. If that fails, it returns the message to show to the user.
+func (a *growthAttempts) tryGrow(ctx context.Context, x *mirror, growth budget.Growth) (complaint string) {
 	if growth.Reason == a.reason && time.Now().Before(a.retryAfter) {
 		return a.complaint
 	}
 	*a = growthAttempts{reason: growth.Reason}
-	isInSync := linkOf(x.statusOf(x.system)) == reconcile.LinkInSync
+	isInSync := linkStateOf(x.diskStatus(x.system)) == reconcile.LinkInSync
 	var err error
 	switch {
 	case growth.Reason == budget.ForData:
 		err = x.grow(ctx, budget.MirrorStep, growth.Wanted)
-	case growth.Reason != budget.NoGrowth && isInSync: // so the replica is known to have the room too
+	case growth.Reason != budget.NoGrowth && isInSync: // only while in sync can the replica confirm that it has the space too
 		err = x.grow(ctx, growth.Wanted, growth.Wanted)
 	}
 	if err == nil {
 		return ""
 	}
-	a.retryAfter = time.Now().Add(retryRoom)
+	a.retryAfter = time.Now().Add(growRetryDelay)
 	switch growth.Reason {
 	case budget.ForData:
 		a.complaint = err.Error()
@@ -90,17 +90,17 @@ func (a *growthAttempts) try(ctx context.Context, x *mirror, growth budget.Growt
 	return a.complaint
 }
 
-// finishGrowth does what a crash may have cut off.
+// finishGrowth grows the file system to the size of its device, in case a crash interrupted an earlier growth.
 func (x *mirror) finishGrowth(ctx context.Context) error {
 	defer x.Exclude(x.component)()
-	ctx, cancel := context.WithTimeout(ctx, growWithin)
+	ctx, cancel := context.WithTimeout(ctx, growTimeout)
 	defer cancel()
 	return x.disk.Grow(ctx)
 }
 
-// MakeRoom grows a system's mounted mirror until it has room for so many more bytes, beside what its programs may need.
+// MakeRoom grows a system's mounted mirror until the given bytes fit on it, in addition to the free space that its services need.
 func (m *Manager) MakeRoom(ctx context.Context, system string, bytes int64) error {
-	x := m.mirror(state.MirrorKey(system))
+	x := m.mirrorFor(state.MirrorKey(system))
 	used, free, err := x.disk.Usage()
 	lacking := bytes + budget.MirrorRoom(0) - free
 	if err != nil || lacking <= 0 {
@@ -112,15 +112,15 @@ func (m *Manager) MakeRoom(ctx context.Context, system string, bytes int64) erro
 	return nil
 }
 
-// grow adds the wanted bytes, or as many of them as both nodes have.
+// grow enlarges the mirror by wanted bytes. If either node lacks that much space, it tries smaller amounts, down to least.
 func (x *mirror) grow(ctx context.Context, least, wanted int64) (err error) {
 	defer x.Exclude(x.component)()
-	ctx, cancel := context.WithTimeout(ctx, growWithin)
+	ctx, cancel := context.WithTimeout(ctx, growTimeout)
 	defer cancel()
-	was := x.statusOf(x.system).Size
+	was := x.diskStatus(x.system).Size
 	for more := max(wanted, least); ; more = max(more/2, least) {
 		size := (was + more + budget.MirrorStep - 1) / budget.MirrorStep * budget.MirrorStep
-		if err = x.reserveOnBoth(ctx, size); err == nil || more == least {
+		if err = x.reserveSpaceOnBothNodes(ctx, size); err == nil || more == least {
 			break
 		}
 	}
@@ -130,23 +130,23 @@ func (x *mirror) grow(ctx context.Context, least, wanted int64) (err error) {
 	if err := x.disk.Grow(ctx); err != nil {
 		return err
 	}
-	x.emit(api.EventReplica, x.component, "the mirrored disk has grown from %s to %s", units.Bytes(was), units.Bytes(x.statusOf(x.system).Size))
+	x.emit(api.EventReplica, x.component, "the mirrored disk has grown from %s to %s", units.Bytes(was), units.Bytes(x.diskStatus(x.system).Size))
 	return nil
 }
 
-func (x *mirror) reserveOnBoth(ctx context.Context, size int64) error {
-	own, err := x.look()
+func (x *mirror) reserveSpaceOnBothNodes(ctx context.Context, size int64) error {
+	own, err := x.observeCopy()
 	if err != nil {
 		return err
 	}
-	if err := x.admit(size); err != nil {
+	if err := x.checkDiskBudget(size); err != nil {
 		return err
 	}
 	switch {
 	case own.Link == reconcile.LinkInSync:
-		_, err = x.ask(ctx, own.Partner, offerTimeout, Question{Kind: askReserve, Component: x.component, Size: size})
+		_, err = x.ask(ctx, own.Partner, offerTimeout, Question{Kind: askReserveSpace, Component: x.component, Size: size})
 	case reconcile.WritesAlone(x.cfg.Cluster.State(), x.component, x.cfg.Node):
-		err = x.disk.Disconnect(ctx) // DRBD does not grow during a resynchronisation; the next offer has the new size
+		err = x.disk.Disconnect(ctx) // DRBD cannot grow during a resynchronisation; the replica learns the new size when it reconnects
 	default:
 		err = errors.New("the mirror's replica is not in sync")
 	}
@@ -156,8 +156,8 @@ func (x *mirror) reserveOnBoth(ctx context.Context, size int64) error {
 	return x.disk.Reserve(ctx, size)
 }
 
-func (x *mirror) reserve(ctx context.Context, size int64) error {
-	if err := x.admit(size); err != nil {
+func (x *mirror) reserveDiskSpace(ctx context.Context, size int64) error {
+	if err := x.checkDiskBudget(size); err != nil {
 		return err
 	}
 	return x.disk.Reserve(ctx, size)

@@ -11,33 +11,33 @@ import (
 	"github.com/isonomia-mesh/isonomia/node/api"
 )
 
-// DRBD's record of what has changed is wrong after a power cut, after a fault of the disk, and on a disk that a provider has put
-// back to a snapshot. So a copy is trusted only if this kernel has had it all the time, or if the log confirms its clean stop.
+// DRBD's bitmap of changed blocks is wrong after a power cut, after a disk fault, and after a provider has reset the disk to a snapshot. So the
+// bitmap is trusted only if the disk has stayed attached to the running kernel, or if the Raft log confirms a clean stop.
 
-// forgetPartner makes the next connection compare all blocks, in either role.
-func (n *notes) forgetPartner() {
+// forgetPartner makes the next DRBD connection compare all blocks, whether this copy is the primary or the replica.
+func (n *pairRecord) forgetPartner() {
 	n.Partner = ""
 	n.Secret = ""
 }
 
-// settleTrust must precede the first use of a copy after a boot, a fault or a clean stop. The caller holds Exclude.
-func (x *mirror) settleTrust(ctx context.Context) error {
+// checkCleanStop forces a full resynchronisation unless the copy was stopped cleanly. Call it, holding Exclude, before using a copy that was down.
+func (x *mirror) checkCleanStop(ctx context.Context) error {
 	status, err := x.disk.Status()
 	if err != nil || !status.Exists || status.Claimed {
 		return err
 	}
-	if err := drbd.Check(ctx); err != nil { // a claim needs the module
+	if err := drbd.Check(ctx); err != nil { // claiming the disk needs the DRBD kernel module
 		return err
 	}
-	before, err := x.readNotes()
+	before, err := x.readPairRecord()
 	if err != nil {
 		return err
 	}
-	isTrusted, err := x.withdraw(ctx, before.Token)
+	isTrusted, err := x.redeemCleanStopToken(ctx, before.Token)
 	if err != nil {
-		return transient{fmt.Errorf("check whether the mirror's copy was stopped cleanly: %w", err)}
+		return transientError{fmt.Errorf("check whether the mirror's copy was stopped cleanly: %w", err)}
 	}
-	err = x.note(func(n *notes) {
+	err = x.updatePairRecord(func(n *pairRecord) {
 		n.Token = ""
 		if !isTrusted {
 			n.forgetPartner()
@@ -53,8 +53,8 @@ func (x *mirror) settleTrust(ctx context.Context) error {
 	return x.disk.Claim()
 }
 
-// withdraw uses up the token of a clean stop, and reports whether the log still had it.
-func (x *mirror) withdraw(ctx context.Context, token string) (wasValid bool, _ error) {
+// redeemCleanStopToken removes a clean-stop token from the Raft log, and reports whether the token was still valid.
+func (x *mirror) redeemCleanStopToken(ctx context.Context, token string) (wasValid bool, _ error) {
 	if token == "" || x.cfg.Offline() {
 		return false, nil
 	}
@@ -65,23 +65,23 @@ func (x *mirror) withdraw(ctx context.Context, token string) (wasValid bool, _ e
 	return err == nil, err
 }
 
-// recordCleanStop lets a copy that is down be trusted at its next start.
+// recordCleanStop records that this copy was shut down cleanly, so that its next start needs no full resynchronisation.
 func (x *mirror) recordCleanStop(ctx context.Context) error {
 	defer x.Exclude(x.component)()
 	s := x.cfg.Cluster.State()
-	status := x.statusOf(x.system)
-	n, err := x.readNotes()
+	status := x.diskStatus(x.system)
+	n, err := x.readPairRecord()
 	if err != nil || !status.Claimed || status.Up || n.Partner == "" || s.Version < state.ComparisonVersion {
 		return err
 	}
 	if err := x.disk.Flush(ctx); err != nil {
 		return err
 	}
-	if err := x.disk.Close(ctx); err != nil { // if the machine stays up after all, the next start must withdraw the token too
+	if err := x.disk.Close(ctx); err != nil { // close it so that the next start redeems the token even without a reboot
 		return err
 	}
 	stop := state.StopCopy{Component: x.component, Node: x.cfg.Node, Epoch: s.Nodes.At(x.cfg.Node).Epoch, Token: rand.Text()}
-	if err := x.note(func(n *notes) { n.Token = stop.Token }); err != nil {
+	if err := x.updatePairRecord(func(n *pairRecord) { n.Token = stop.Token }); err != nil {
 		return err
 	}
 	if err := x.propose(ctx, stop); err != nil {
@@ -90,11 +90,11 @@ func (x *mirror) recordCleanStop(ctx context.Context) error {
 	return nil
 }
 
-// flushReplica returns when all that a replica has got would survive its power cut.
+// flushReplica asks the replica to flush its disk, so that all writes it has received would survive a power cut.
 func (x *mirror) flushReplica(ctx context.Context, node string) error {
 	_, err := x.ask(ctx, node, requestTimeout, Question{Kind: askFlush, Component: x.component})
 	if isOlderRelease := x.cfg.Cluster.State().Nodes.At(node).StateMax < state.ComparisonVersion; isOlderRelease {
-		return nil // the comparison after the upgrade checks its copy
+		return nil // an older release cannot flush; the comparison after its upgrade checks its copy
 	}
 	return err
 }

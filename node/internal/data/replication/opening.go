@@ -14,62 +14,62 @@ import (
 	"github.com/isonomia-mesh/isonomia/node/api"
 )
 
-// comparePause is the time between two surveys of a primary that waits for a replica.
-const comparePause = 250 * time.Millisecond
+// replicaSurveyInterval is how often a starting primary asks its replicas how much data they have, while it waits for an answer.
+const replicaSurveyInterval = 250 * time.Millisecond
 
-// BeforeStart settles on which history a primary goes on. It fails if a replica has more than the data here. The caller holds Exclude.
+// BeforeStart decides on which timeline a primary starts. It fails if a replica has data that this node lacks. The caller holds Exclude.
 func (m *Manager) BeforeStart(ctx context.Context, component string, in activate.Instance) error {
 	if state.IsMirror(component) {
-		return m.mirror(component).open(ctx, 0)
+		return m.mirrorFor(component).mount(ctx, 0)
 	}
 	s := m.cfg.Cluster.State()
 	all := s.Replication.At(component)
-	role, err := m.member(component).Role()
+	role, err := m.localMember(component).Role()
 	if err != nil || role == engine.NoData || s.Version < state.DeposalVersion || all.Primary != m.cfg.Node {
 		return nil //nolint:nilerr // the start says what is wrong with the data
 	}
 	if all.Behind {
 		return errors.New(all.Failure)
 	}
-	server, err := m.module(component).Server(ctx, in)
+	server, err := m.moduleFor(component).Server(ctx, in)
 	if err == nil && all.Forks {
 		err = server.Fork(fmt.Sprint(s.Cluster.ID, component, s.Custody.At(component).Timeline))
 	}
 	if err != nil || role != engine.Primary || server.Runs() {
 		return err
 	}
-	unchecked, err := m.compare(ctx, component, server.Inspect, func(*state.State, reconcile.Copies) bool { return false })
-	if err != nil || unchecked == 0 && !all.Promoting { // an heir that has failed may have begun the next timeline
+	unchecked, err := m.compareWithReplicas(ctx, component, server.Inspect, func(*state.State, reconcile.Copies) bool { return false })
+	if err != nil || unchecked == 0 && !all.Promoting { // a replica whose promotion failed may already have used the next timeline number
 		return err
 	}
 	return server.Branch(unchecked)
 }
 
-// compare returns when the stopped primary may open: with its timeline, if it has to leave that unchecked. For as long as yields
-// is true, the primary waits to be replaced.
-func (m *Manager) compare(ctx context.Context, component string, inspect func(context.Context) (state.ServerCopy, error),
+// compareWithReplicas waits until a stopped primary may start. If the primary must start without having checked its replicas, the result is the
+// timeline that it has to leave. While yields returns true, the primary waits to be replaced.
+func (m *Manager) compareWithReplicas(ctx context.Context, component string, inspect func(context.Context) (state.ServerCopy, error),
 	yields func(*state.State, reconcile.Copies) bool) (unchecked uint32, _ error) {
 	if len(m.cfg.Cluster.State().Replication.At(component).Replicas) == 0 {
 		return 0, nil
 	}
 	own, err := inspect(ctx)
 	if err != nil {
-		return 0, ctx.Err() // the start says what is wrong with the data
+		return 0, ctx.Err() // the server's start reports what is wrong with the data
 	}
-	for began := time.Now(); ctx.Err() == nil; wait.For(ctx, comparePause) {
+	for began := time.Now(); ctx.Err() == nil; wait.For(ctx, replicaSurveyInterval) {
 		s := m.cfg.Cluster.State()
 		all := s.Replication.At(component)
 		if all.Primary != m.cfg.Node {
 			return 0, errors.New("this node is no longer the primary: a replica has been promoted in place of this primary")
 		}
-		copies := m.Survey(ctx, component, toCompare(s, all, own), requestTimeout)
+		copies := m.Survey(ctx, component, replicasToCompare(s, all, own), requestTimeout)
 		switch opening, ahead := reconcile.DecideOpening(s, component, own, copies, time.Since(began)); {
 		case yields(s, copies):
 			if all.Cause != reconcile.MirrorYields {
 				report := state.ReportPrimary{Component: component, Cause: reconcile.MirrorYields, Failure: "the primary's copy has crashed or failed, whereas the replica has stayed up"}
-				_ = m.reportPrimary(ctx, s, report) // each round tries
+				_ = m.reportPrimary(ctx, s, report) // retried in the next round
 			}
-		case opening == reconcile.Open, opening == reconcile.OpenUnchecked && state.IsMirror(component): // a replica that has more saves it
+		case opening == reconcile.Open, opening == reconcile.OpenUnchecked && state.IsMirror(component): // a mirror's replica that has more writes saves them as a snapshot
 			return 0, nil
 		case opening == reconcile.OpenUnchecked:
 			m.emit(api.EventReplica, component, "the primary restarts on a new timeline after its crash, because no replica that is in sync responds")
@@ -84,14 +84,14 @@ func (m *Manager) compare(ctx context.Context, component string, inspect func(co
 			return 0, errors.Join(errors.New(failure), m.reportPrimary(ctx, s, report))
 		case time.Since(began) > reconcile.ComparePatience && !reconcile.WaitsForAReplica(all):
 			report := state.ReportPrimary{Component: component, Cause: state.PrimaryCompares, Failure: reconcile.AwaitsComparison}
-			_ = m.reportPrimary(ctx, s, report) // each round tries
+			_ = m.reportPrimary(ctx, s, report) // retried in the next round
 		}
 	}
 	return 0, ctx.Err()
 }
 
-// toCompare returns the replicas that are worth a question. One whose node is down delays the start, unless that must wait anyway.
-func toCompare(s *state.State, all state.Replication, own state.ServerCopy) (nodes []string) {
+// replicasToCompare returns the replicas that a starting primary asks. It skips nodes that are down, unless the start must wait for them anyway.
+func replicasToCompare(s *state.State, all state.Replication, own state.ServerCopy) (nodes []string) {
 	for _, x := range all.Replicas {
 		if !s.Nodes.At(x.Node).Down || x.HasAll() && !own.Clean {
 			nodes = append(nodes, x.Node)

@@ -16,44 +16,44 @@ import (
 	"github.com/isonomia-mesh/isonomia/node/api"
 )
 
-// primary is the loop of a server whose custody is here.
-type primary struct {
-	loop
+// primaryLoop is the control loop for a database server whose primary is on this node.
+type primaryLoop struct {
+	controlLoop
 	lags []Lag // guarded by mu
 
-	ruled   string // the rule that was stored last, with its revision
-	session *session
-	tasks   sync.WaitGroup // whatever may take long, so that a new rule never waits
-	marking sync.Mutex     // held while marks are proposed
-	falters atomic.Bool    // see watch
+	storedRule string // the commit rule that was last stored, with its revision
+	session    *primarySession
+	tasks      sync.WaitGroup // slow work runs here, so that it never delays a new commit rule
+	proposalMu sync.Mutex     // held while changes of the replicas' status are proposed
+	unhealthy  atomic.Bool    // the primary is failing its health checks
 }
 
-// session is what is known of one run of the server.
-type session struct {
+// primarySession is a connection to the running primary, together with what has been observed through it.
+type primarySession struct {
 	engine.Senders
-	streams   streams
-	dismissed uint64       // the revision for which the slots were checked
-	barrier   barrier      // the last one
-	pending   chan barrier // gets the one under way; nil: none is
+	streams        streamTracker
+	slotsCheckedAt uint64          // the revision at which unused replication slots were last dropped
+	barrier        walBarrier      // the most recent barrier
+	pending        chan walBarrier // receives the barrier being written; nil if there is none
 }
 
-func (p *primary) run(ctx context.Context) {
+func (p *primaryLoop) run(ctx context.Context) {
 	defer p.tasks.Wait()
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
 	defer p.disconnect()
-	p.tasks.Go(func() { p.watch(ctx, p.vitals, &p.falters) })
+	p.tasks.Go(func() { p.monitorPrimaryHealth(ctx, p.checkHealth, &p.unhealthy) })
 	for complaint := ""; ctx.Err() == nil; {
 		s := p.cfg.Cluster.State()
 		all := s.Replication.At(p.component)
 		err := p.applyRule(s)
 		if all.Primary != p.cfg.Node {
-			return // if the rule was not stored, the old one still waits for the replica that was promoted
+			return // safe even if the new rule was not stored: the old rule makes commits wait for the promoted replica
 		}
 		if err == nil {
-			err = p.observe(ctx, s)
+			err = p.checkReplicas(ctx, s)
 		}
-		next := time.Now().Add(p.pause(all))
+		next := time.Now().Add(p.pollInterval(all))
 		if _, runs := reconcile.ReplicatedServer(s, p.component); err != nil {
 			if err.Error() != complaint && !errors.Is(err, engine.ErrNotRunning) && ctx.Err() == nil {
 				p.cfg.Log.Info("checking the replicas of a database server failed", "server", p.component, "err", err)
@@ -62,7 +62,7 @@ func (p *primary) run(ctx context.Context) {
 				next = time.Time{}
 			}
 			p.disconnect()
-		} else if len(all.Replicas) == 0 && p.session.dismissed == all.Revision {
+		} else if len(all.Replicas) == 0 && p.session.slotsCheckedAt == all.Revision {
 			next = time.Time{}
 			p.disconnect()
 		}
@@ -70,32 +70,32 @@ func (p *primary) run(ctx context.Context) {
 	}
 }
 
-// pause is short while a replica is about to change its status.
-func (p *primary) pause(all state.Replication) time.Duration {
+// pollInterval returns the time until the replicas are next sampled. It is short while a replica is about to change its status.
+func (p *primaryLoop) pollInterval(all state.Replication) time.Duration {
 	changing := func(r state.Replica) bool {
 		stalled := p.session.streams.observed[r.Node].Stalled
 		return stalled < 2*reconcile.ReplicaTimeout && (stalled > 0 || r.Status != state.Sync)
 	}
 	if p.session != nil && slices.ContainsFunc(all.Replicas, changing) {
-		return busyPoll
+		return busyPollInterval
 	}
-	return idlePoll
+	return idlePollInterval
 }
 
-func (p *primary) disconnect() {
+func (p *primaryLoop) disconnect() {
 	if p.session != nil {
 		p.session.Close()
 	}
 	p.session = nil
-	p.locked(func() { p.lags = nil })
+	p.withLock(func() { p.lags = nil })
 }
 
-// applyRule stores the rule at each revision, even an equal one. Else a State from in between could replace it after a reboot.
-func (p *primary) applyRule(s *state.State) error {
+// applyRule saves the commit rule at every revision, even if it is unchanged. Otherwise an outdated State could replace the rule after a reboot.
+func (p *primaryLoop) applyRule(s *state.State) error {
 	all, exists := s.Replication.Get(p.component)
-	rule, l := state.CommitRuleOf(s, p.component, p.cfg.Node), p.member(p.component)
+	rule, l := state.CommitRuleOf(s, p.component, p.cfg.Node), p.localMember(p.component)
 	now := fmt.Sprint(rule.Blocked, rule.Nodes, rule.Epoch, all.Revision)
-	if !exists || now == p.ruled {
+	if !exists || now == p.storedRule {
 		return nil
 	}
 	if _, err := l.WriteCommitRule(rule); err != nil {
@@ -104,55 +104,55 @@ func (p *primary) applyRule(s *state.State) error {
 	if err := l.Reread(); err != nil {
 		return err
 	}
-	p.ruled = now
+	p.storedRule = now
 	return nil
 }
 
-// observe samples the streams, and proposes what follows from them.
-func (p *primary) observe(ctx context.Context, s *state.State) error {
+// checkReplicas samples the replication streams, and proposes changes of the replicas' status.
+func (p *primaryLoop) checkReplicas(ctx context.Context, s *state.State) error {
 	brief, cancel := context.WithTimeout(ctx, requestTimeout)
 	defer cancel()
-	all, l := s.Replication.At(p.component), p.member(p.component)
+	all, l := s.Replication.At(p.component), p.localMember(p.component)
 	if p.session == nil {
 		c, err := l.Senders(brief, engine.Primary)
 		if err != nil {
 			return err
 		}
-		p.session = &session{Senders: c}
-		if err := l.Reread(); err != nil { // a server that was starting may have missed a rule
+		p.session = &primarySession{Senders: c}
+		if err := l.Reread(); err != nil { // the server may have missed a new commit rule while it was starting
 			return err
 		}
 	}
-	if p.falters.Load() && len(reconcile.Successors(s, p.component)) > 0 {
-		return nil // a stream that breaks now is the primary's fault, and must not cost it its successor
+	if p.unhealthy.Load() && len(reconcile.Successors(s, p.component)) > 0 {
+		return nil // a stream that breaks now is the primary's fault, so keep the replica eligible for promotion
 	}
 	if file := l.Altered(); file != "" {
-		return p.repair(ctx, s, file)
+		return p.resetAlteredSettings(ctx, s, file)
 	}
 	c := p.session
-	if c.dismissed != all.Revision && c.Dismiss(brief, func() []string { return p.cfg.Cluster.State().Replication.At(p.component).Nodes() }) == nil {
-		c.dismissed = all.Revision
+	if c.slotsCheckedAt != all.Revision && c.Dismiss(brief, func() []string { return p.cfg.Cluster.State().Replication.At(p.component).Nodes() }) == nil {
+		c.slotsCheckedAt = all.Revision
 	}
 	p.renewBarrier(ctx, s)
 	sample, err := c.Sample(brief)
 	if err != nil {
 		return err
 	}
-	c.streams = c.streams.add(all, sample, c.barrier, time.Now())
-	p.locked(func() { p.lags = c.streams.lags(p.component) })
-	if marks := reconcile.ReplicaMarks(s, p.component, p.cfg.Node, c.streams.observed, p.cfg.SoleVoter()); len(marks) > 0 && p.marking.TryLock() {
+	c.streams = c.streams.withSample(all, sample, c.barrier, time.Now())
+	p.withLock(func() { p.lags = c.streams.lags(p.component) })
+	if marks := reconcile.ReplicaMarks(s, p.component, p.cfg.Node, c.streams.observed, p.cfg.SoleVoter()); len(marks) > 0 && p.proposalMu.TryLock() {
 		p.tasks.Go(func() {
-			defer p.marking.Unlock()
+			defer p.proposalMu.Unlock()
 			for _, mark := range marks {
-				_ = p.propose(ctx, mark) // each sample tries
+				_ = p.propose(ctx, mark) // retried at the next sample
 			}
 		})
 	}
 	return nil
 }
 
-// renewBarrier gets a barrier for the stored rule, which is that of s, if a replica that catches up has none.
-func (p *primary) renewBarrier(ctx context.Context, s *state.State) {
+// renewBarrier writes a barrier (a WAL record after the current commit rule took effect) if a replica that is catching up needs one.
+func (p *primaryLoop) renewBarrier(ctx context.Context, s *state.State) {
 	c, all := p.session, s.Replication.At(p.component)
 	select {
 	case c.barrier = <-c.pending:
@@ -163,27 +163,27 @@ func (p *primary) renewBarrier(ctx context.Context, s *state.State) {
 	if c.pending != nil || !slices.ContainsFunc(all.Replicas, lacks) {
 		return
 	}
-	result := make(chan barrier, 1)
+	result := make(chan walBarrier, 1)
 	c.pending = result
 	p.tasks.Go(func() {
 		defer close(result)
-		position, err := p.member(p.component).Barrier(ctx, state.CommitRuleOf(s, p.component, p.cfg.Node))
+		position, err := p.localMember(p.component).Barrier(ctx, state.CommitRuleOf(s, p.component, p.cfg.Node))
 		if err != nil {
 			p.cfg.Log.Info("the setting for synchronous replication is not in effect yet", "server", p.component, "err", err)
-			wait.For(ctx, idlePoll)
+			wait.For(ctx, idlePollInterval)
 			return
 		}
-		result <- barrier{all.Revision, position}
-		signal(p.wake)
+		result <- walBarrier{all.Revision, position}
+		notifyNonBlocking(p.wake)
 	})
 }
 
-// repair undoes a client's settings. The replicas leave the record first, because the altered file is the only evidence.
-func (p *primary) repair(ctx context.Context, s *state.State, file string) error {
+// resetAlteredSettings undoes settings that a client has changed. It first marks the replicas as out of sync, as the file is the only evidence.
+func (p *primaryLoop) resetAlteredSettings(ctx context.Context, s *state.State, file string) error {
 	if err := p.Distrust(ctx, p.component); err != nil {
 		return err
 	}
-	server, err := p.open(ctx, s, p.component)
+	server, err := p.localServer(ctx, s, p.component)
 	if err == nil {
 		err = server.ResetAltered()
 	}
@@ -193,7 +193,7 @@ func (p *primary) repair(ctx context.Context, s *state.State, file string) error
 	return err
 }
 
-// Distrust marks all replicas as Async, if the primary is here. That must precede a change of its data that is not in its WAL.
+// Distrust marks all replicas as Async (out of sync) if this node is the primary. Call it before changing the primary's data outside its WAL.
 func (m *Manager) Distrust(ctx context.Context, component string) error {
 	if all := m.cfg.Cluster.State().Replication.At(component); all.Primary == m.cfg.Node {
 		for _, r := range all.Replicas {
@@ -205,8 +205,8 @@ func (m *Manager) Distrust(ctx context.Context, component string) error {
 	return nil
 }
 
-// open returns a component's server, as it would run here.
-func (m *Manager) open(ctx context.Context, s *state.State, component string) (engine.Server, error) {
+// localServer returns a handle for a replicated database server, configured to run on this node.
+func (m *Manager) localServer(ctx context.Context, s *state.State, component string) (engine.Server, error) {
 	server, _ := reconcile.ReplicatedServer(s, component)
 	if server.Key == "" {
 		return nil, errors.New("the database server is not deployed")
@@ -215,5 +215,5 @@ func (m *Manager) open(ctx context.Context, s *state.State, component string) (e
 	if err != nil {
 		return nil, err
 	}
-	return m.module(component).Server(ctx, in)
+	return m.moduleFor(component).Server(ctx, in)
 }

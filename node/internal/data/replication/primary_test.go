@@ -62,7 +62,7 @@ func TestFormerPrimaryBlocksCommits(t *testing.T) {
 	s.Sync("n2")
 	s.Fenced("n1")
 	s.Promote("n2")
-	p := &primary{loop: s.n1.manager.newLoop(s.component)}
+	p := &primaryLoop{controlLoop: s.n1.manager.newLoop(s.component)}
 	if p.run(t.Context()); !s.n1.rule.Blocked {
 		t.Errorf("its rule: %+v", s.n1.rule)
 	}
@@ -75,7 +75,7 @@ func TestAlteredRuleStaysAsEvidence(t *testing.T) {
 			s := newSite(t)
 			s.Sync("n2")
 			s.n1.altered, s.n1.failing = "auto.conf", []string{failing}
-			s.runPrimary(busyPoll / 2)
+			s.runPrimary(busyPollInterval / 2)
 			got := strings.Join(s.n1.steps, " ")
 			if !strings.HasPrefix(got, want) || strings.Contains(got, "reset") != strings.Contains(want, "reset") {
 				t.Errorf("when %s fails: %s", failing, got)
@@ -87,7 +87,7 @@ func TestAlteredRuleStaysAsEvidence(t *testing.T) {
 func TestOnlyAReplicaGetsAnOffer(t *testing.T) {
 	t.Parallel()
 	s := newSite(t)
-	if _, err := s.n1.manager.Answer(t.Context(), "id-n3", Question{Kind: askOffer, Component: s.component}); err == nil || len(s.n1.steps) > 0 {
+	if _, err := s.n1.manager.Answer(t.Context(), "id-n3", Question{Kind: askConnectionOffer, Component: s.component}); err == nil || len(s.n1.steps) > 0 {
 		t.Errorf("steps %q: %v", s.n1.steps, err)
 	}
 }

@@ -13,35 +13,35 @@ import (
 	"github.com/isonomia-mesh/isonomia/model/state"
 )
 
-// rivalTimeout bounds what the comparison of several copies adds to a failover. Each of them has every acknowledged commit.
-const rivalTimeout = time.Second
+// candidateSurveyTimeout limits how long a failover compares its promotion candidates. Any of them is safe: each has every acknowledged commit.
+const candidateSurveyTimeout = time.Second
 
-// promotion is reconcile.PromotionAmong, and notes since when one is due.
-func (r *replica) promotion(ctx context.Context, s *state.State) (_ state.Promote, delay time.Duration, due bool) {
+// checkPromotion returns the result of reconcile.PromotionAmong. When a promotion first becomes due, it notes the time and surveys the candidates.
+func (r *replicaLoop) checkPromotion(ctx context.Context, s *state.State) (_ state.Promote, delay time.Duration, due bool) {
 	if _, _, due = reconcile.Promotion(s, r.component, r.cfg.Node); !due {
-		r.due, r.rivals = time.Time{}, nil
-	} else if r.due.IsZero() {
+		r.promotionDueSince, r.candidates = time.Time{}, nil
+	} else if r.promotionDueSince.IsZero() {
 		if nodes := reconcile.BestCopies(s, r.component, nil); len(nodes) > 1 {
-			r.rivals = r.Survey(ctx, r.component, nodes, rivalTimeout)
+			r.candidates = r.Survey(ctx, r.component, nodes, candidateSurveyTimeout)
 		}
-		r.due = time.Now()
+		r.promotionDueSince = time.Now()
 	}
-	return reconcile.PromotionAmong(s, r.component, r.cfg.Node, r.rivals)
+	return reconcile.PromotionAmong(s, r.component, r.cfg.Node, r.candidates)
 }
 
-// promote ends the stream, and asks for the custody. If that is refused, a later pass streams again.
-func (r *replica) promote(ctx context.Context, s *state.State, standby engine.Server, role engine.Role, c state.Promote) error {
+// promote stops streaming, and proposes this replica as the new primary. If the Raft log refuses, streaming resumes in a later iteration.
+func (r *replicaLoop) promote(ctx context.Context, s *state.State, standby engine.Server, role engine.Role, c state.Promote) error {
 	err := standby.CheckPromotion(ctx)
-	if err != nil && role == engine.Replica && standby.Runs() && r.stop(ctx) == nil { // its shutdown writes out what it has in memory
+	if err != nil && role == engine.Replica && standby.Runs() && r.stop(ctx) == nil { // the standby's shutdown writes out what it has in memory
 		err = standby.CheckPromotion(ctx)
 	}
-	if err != nil { // it stays in the record: the cause may pass, and no other copy may be left
+	if err != nil { // keep the replica's in-sync status: the cause may be temporary, and no other copy may be left
 		return fmt.Errorf("the replica cannot be promoted: %w", err)
 	}
 	if standby.Runs() && role != engine.Replica {
-		return transient{errors.New("the former primary is still running on this node, and must stop before it can become a replica")}
+		return transientError{errors.New("the former primary is still running on this node, and must stop before it can become a replica")}
 	} else if standby.Runs() {
-		r.reserve(ctx, s, r.component)
+		r.reserveWALForPeers(ctx, s, r.component)
 		_, err := standby.Follow(ctx, engine.Upstream{Node: r.cfg.Node})
 		detached := func() bool {
 			replay, err := standby.Replay(ctx)
@@ -54,24 +54,24 @@ func (r *replica) promote(ctx context.Context, s *state.State, standby engine.Se
 		}
 	}
 	if err := r.propose(ctx, c); err != nil {
-		return transient{err}
+		return transientError{err}
 	}
 	return nil
 }
 
-// reserve has a standby that is about to be promoted keep the WAL for the other nodes. Without it, they may need a clone.
-func (m *Manager) reserve(ctx context.Context, s *state.State, component string) {
+// reserveWALForPeers makes a standby that is about to be promoted keep WAL for the other nodes, which might otherwise need a full clone.
+func (m *Manager) reserveWALForPeers(ctx context.Context, s *state.State, component string) {
 	if s.PolicyOf(component).Replicas == 0 {
 		return
 	}
-	m.locked(func() {
+	m.withLock(func() {
 		if r := m.replicas[component]; r != nil {
 			r.slotless = false
 		}
 	})
 	all := s.Replication.At(component)
 	others := slices.DeleteFunc(append(all.Nodes(), all.Primary), func(node string) bool { return node == m.cfg.Node })
-	err := withSenders(ctx, m.member(component), engine.Replica, func(ctx context.Context, c engine.Senders) error { return c.Reserve(ctx, others...) })
+	err := withSenders(ctx, m.localMember(component), engine.Replica, func(ctx context.Context, c engine.Senders) error { return c.Reserve(ctx, others...) })
 	if err != nil {
 		m.cfg.Log.Info("cannot reserve WAL for the other replicas", "server", component, "err", err)
 	}

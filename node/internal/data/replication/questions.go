@@ -15,46 +15,46 @@ import (
 
 const (
 	checkpointTimeout = 10 * time.Minute
-	// ghostAge is the age from which a session cannot be one that a replica has opened after it said that it has none.
-	ghostAge = 2 * time.Second
+	// staleSessionAge is the minimum age of a session that is closed when its replica reports having no connection. A younger one may be new.
+	staleSessionAge = 2 * time.Second
 )
 
 type questionKind string
 
-// A replica asks its primary all but the last two.
+// Requests about a database server. A replica sends the first four to its primary.
 const (
-	askOffer      questionKind = "offer"
-	askSize       questionKind = "size"
-	askCheckpoint questionKind = "checkpoint"
-	askSwitchover questionKind = "switchover" // get ready for one, and write a checkpoint
-	askConfirm    questionKind = "confirm"    // has the replica got the record of the shutdown?
-	askCopy       questionKind = "copy"       // how far do the node's data go? Managers may ask that, too.
+	askConnectionOffer questionKind = "offer"
+	askSize            questionKind = "size"
+	askCheckpoint      questionKind = "checkpoint"
+	askSwitchover      questionKind = "switchover" // prepare for a switchover, and write a checkpoint
+	askConfirmShutdown questionKind = "confirm"    // has the replica received the primary's shutdown record?
+	askDataPosition    questionKind = "copy"       // how much data does the node have? Managers may also ask this.
 )
 
-// The primary of a mirror asks its replica these.
+// Requests that a mirror's primary sends to its replica.
 const (
-	askReserve questionKind = "reserve" // make the copy so large
-	askRetire  questionKind = "retire"  // delete it: all states have left
-	askFlush   questionKind = "flush"   // make all that the copy has taken survive a power cut
-	askSums    questionKind = "sums"    // compute the checksums of a part of the copy
+	askReserveSpace questionKind = "reserve" // enlarge the copy to the given size
+	askDeleteCopy   questionKind = "retire"  // delete the copy, because no service's data is left on it
+	askFlush        questionKind = "flush"   // flush the copy, so that it survives a power cut
+	askChecksums    questionKind = "sums"    // compute the checksums of a part of the copy
 )
 
-// Call passes between the node of a primary and those of its replicas.
+// Call is the RPC between the node of a primary and the nodes of its replicas.
 var Call = rpc.Call[Question, Answer]{Pattern: "POST /replication", From: rpc.Concerned}
 
 // Question is the request of Call.
 type Question struct {
 	Kind      questionKind    `json:"kind"`
 	Component string          `json:"component"`
-	Detached  bool            `json:"detached,omitempty"` // the replica has no connection
+	Detached  bool            `json:"detached,omitempty"` // the replica has no streaming connection
 	Lineage   string          `json:"lineage,omitempty"`
 	Shutdown  engine.Position `json:"shutdown,omitempty"`
 	Size      int64           `json:"size,omitempty"`
 	Part      blocksum.Part   `json:"part,omitzero"`
-	Digest    []byte          `json:"digest,omitempty"` // of the asker's own checksums of Part
+	Digest    []byte          `json:"digest,omitempty"` // hash of the sender's own checksums of Part
 }
 
-// Answer has the field that a Question asks for.
+// Answer is the response of Call. Only the field that the Question asked for is set.
 type Answer struct {
 	Offer      engine.Offer     `json:"offer,omitzero"`
 	Size       int64            `json:"size,omitempty"`
@@ -62,7 +62,7 @@ type Answer struct {
 	Copy       state.ServerCopy `json:"copy,omitzero"`
 	Mirror     MirrorOffer      `json:"mirror,omitzero"`
 	Sums       blocksum.Sums    `json:"sums,omitempty"`
-	SameSums   bool             `json:"same_sums,omitempty"` // they match Question.Digest, and are left out
+	SameSums   bool             `json:"same_sums,omitempty"` // the checksums match Question.Digest, so Sums is omitted
 }
 
 func (m *Manager) askPeer(ctx context.Context, node string, timeout time.Duration, q Question) (Answer, error) {
@@ -71,34 +71,34 @@ func (m *Manager) askPeer(ctx context.Context, node string, timeout time.Duratio
 	return rpc.Ask(ctx, Call, m.cfg.Peers, node, q)
 }
 
-// Answer answers the question of a node.
+// Answer serves a replication request from another node.
 func (m *Manager) Answer(ctx context.Context, from string, q Question) (a Answer, err error) {
 	s, primary, replica := m.cfg.Cluster.State(), m.cfg.Node, from
-	if q.Kind == askConfirm {
+	if q.Kind == askConfirmShutdown {
 		primary, replica = replica, primary
 	}
 	all, exists := s.Replication.Get(q.Component)
-	if _, named := all.Replica(from); q.Kind == askCopy && exists && (m.module(q.Component) != nil || state.IsMirror(q.Component)) && (named || from == all.Primary || s.Nodes.At(from).Server) {
+	if _, named := all.Replica(from); q.Kind == askDataPosition && exists && (m.moduleFor(q.Component) != nil || state.IsMirror(q.Component)) && (named || from == all.Primary || s.Nodes.At(from).Server) {
 		return m.inspect(ctx, q.Component)
 	}
 	if exists && state.IsMirror(q.Component) {
-		return m.mirror(q.Component).answer(ctx, from, q)
+		return m.mirrorFor(q.Component).handlePeerRequest(ctx, from, q)
 	}
-	if _, named := all.Replica(replica); !named || all.Primary != primary || m.module(q.Component) == nil {
+	if _, named := all.Replica(replica); !named || all.Primary != primary || m.moduleFor(q.Component) == nil {
 		return a, &api.Error{Code: api.CodeDenied, Message: fmt.Sprintf("%s has no replica of %.200q on %s", s.NodeName(replica), q.Component, s.NodeName(primary))}
 	}
-	if q.Kind == askConfirm {
-		return a, m.confirm(ctx, s, q)
+	if q.Kind == askConfirmShutdown {
+		return a, m.confirmShutdownReceived(ctx, s, q)
 	}
-	c, err := m.member(q.Component).Senders(ctx, engine.Primary)
+	c, err := m.localMember(q.Component).Senders(ctx, engine.Primary)
 	if err != nil {
 		return a, err
 	}
 	defer c.Close()
 	switch q.Kind {
-	case askOffer:
+	case askConnectionOffer:
 		if a.Offer, err = c.Admit(ctx, from); err == nil && q.Detached {
-			err = c.Disconnect(ctx, from, ghostAge)
+			err = c.Disconnect(ctx, from, staleSessionAge)
 		}
 	case askSize:
 		a.Size, err = c.Size(ctx)

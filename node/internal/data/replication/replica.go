@@ -17,105 +17,106 @@ import (
 )
 
 const (
-	// streamingPoll leaves the time to restart a dead standby before the primary gives it up.
-	streamingPoll = 2 * time.Second
-	// maxFailures is how often in a row a standby may die, or a copy fail, before that is a problem.
+	// streamingPollInterval is short enough that a dead standby is restarted before the primary marks it as out of sync.
+	streamingPollInterval = 2 * time.Second
+	// maxFailures is the number of consecutive standby crashes, or failed clones or rewinds, after which a problem is reported.
 	maxFailures = 3
-	// copyPause bounds the pause after failed copies, each of which loads the primary.
-	copyPause = 30 * time.Second
+	// maxCopyBackoff is the longest pause after a failed clone or rewind. The pause exists because each attempt puts load on the primary.
+	maxCopyBackoff = 30 * time.Second
 )
 
-// replica is the loop that keeps a standby. It works in passes, each by one State.
-type replica struct {
-	loop
-	// Guarded by mu:
-	task       task               // of the pass under way
-	cancel     context.CancelFunc // ends that pass
-	clone      Clone
-	unanswered time.Time // since when the primary has made no offer; zero: it has
-	slotless   bool      // the standby is known to have no slots
+// replicaLoop is the control loop that keeps a database standby running on this node. Each iteration works from one version of State.
+type replicaLoop struct {
+	controlLoop
+	// The first group of fields is guarded by mu.
+	task            replicaAssignment  // the assignment of the current iteration
+	cancel          context.CancelFunc // cancels the current iteration
+	clone           Clone
+	unansweredSince time.Time // since when requests to the primary have failed; zero if the last succeeded
+	slotless        bool      // the standby is known to have no replication slots
 
-	port    int // on which the standby has answered
-	problem string
-	due     time.Time        // since when a promotion is
-	rivals  reconcile.Copies // as they were then
-	trouble trouble
+	port              int // the port on which the standby last answered
+	problem           string
+	promotionDueSince time.Time        // since when a promotion has been due
+	candidates        reconcile.Copies // the promotion candidates' data at that time
+	history           repairHistory
 }
 
-// trouble is what has happened since the standby last streamed from this primary.
-type trouble struct {
-	since            time.Time
-	deaths, failures int // of the standby; of copies
-	copyAfter        time.Time
-	saved            bool // as a stray
-	rewound, cloned  bool
-	checkpointed     bool // the primary, for a rewind
-	misreads         int  // passes in a row that could not read the data
-	progress         engine.Progress
-	holdup           holdup
+// repairHistory records the failures and repairs since the standby last streamed from its current primary.
+type repairHistory struct {
+	since             time.Time
+	crashes, failures int // crashes of the standby; failed clones and rewinds
+	copyAfter         time.Time
+	saved             bool // the old data was saved as a stray snapshot
+	rewound, cloned   bool
+	checkpointed      bool // the primary has written the checkpoint that a rewind needs
+	misreads          int  // consecutive iterations that could not read the data
+	progress          engine.Progress
+	errorStreak       errorStreak
 }
 
-// task is what State asks of a replica's node. A pass ends when it changes.
-type task struct {
+// replicaAssignment is what State requires of a replica's node. When it changes, the replica loop's current iteration is cancelled.
+type replicaAssignment struct {
 	primary, timeline string
 	named, runs       bool
 }
 
-func (r *replica) taskIn(s *state.State) task {
+func (r *replicaLoop) assignmentIn(s *state.State) replicaAssignment {
 	all := s.Replication.At(r.component)
 	_, named := all.Replica(r.cfg.Node)
 	_, runs := reconcile.ReplicatedServer(s, r.component)
-	return task{all.Primary, all.Timeline, named, runs && reconcile.MayFollow(s, r.component, r.cfg.Node)}
+	return replicaAssignment{all.Primary, all.Timeline, named, runs && reconcile.MayFollow(s, r.component, r.cfg.Node)}
 }
 
-// transient is an error that is no fault of this node.
-type transient struct{ error }
+// transientError wraps an error that is not this node's fault, and is reported only if it persists.
+type transientError struct{ error }
 
-func (r *replica) run(ctx context.Context) {
+func (r *replicaLoop) run(ctx context.Context) {
 	for ctx.Err() == nil && r.cfg.Booting() {
-		wait.For(ctx, busyPoll)
+		wait.For(ctx, busyPollInterval)
 	}
-	_ = r.member(r.component).Reread() // an earlier agent may have died between a configuration and its signal
-	for ctx.Err() == nil && !r.pass(ctx) {
-		pause := streamingPoll
-		if since := cmp.Or(r.due, r.trouble.since); !since.IsZero() {
-			pause = min(max(time.Since(since)/5, busyPoll), streamingPoll)
+	_ = r.localMember(r.component).Reread() // the previous agent may have died after writing a configuration but before signalling the server
+	for ctx.Err() == nil && !r.reconcileOnce(ctx) {
+		pause := streamingPollInterval
+		if since := cmp.Or(r.promotionDueSince, r.history.since); !since.IsZero() {
+			pause = min(max(time.Since(since)/5, busyPollInterval), streamingPollInterval)
 		}
 		wait.For(ctx, pause, r.wake)
 	}
 }
 
-// pass reports whether the loop is over. It reads State only when it has the data, so none from before this node's start as a primary.
-func (r *replica) pass(ctx context.Context) (over bool) {
+// reconcileOnce runs one iteration, and reports whether the loop should end. It reads State only after locking the data, so it never acts on a State
+// from before this node started as the primary.
+func (r *replicaLoop) reconcileOnce(ctx context.Context) (over bool) {
 	defer r.Exclude(r.component)()
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
 	r.mu.Lock()
 	s := r.cfg.Cluster.State()
-	if now := r.taskIn(s); now != r.task {
-		r.task, r.trouble, r.problem, r.unanswered = now, trouble{}, "", time.Time{}
+	if now := r.assignmentIn(s); now != r.task {
+		r.task, r.history, r.problem, r.unansweredSince = now, repairHistory{}, "", time.Time{}
 	}
 	r.cancel = cancel
 	r.mu.Unlock()
 	if !r.task.named {
-		return r.retire(ctx, s)
+		return r.stopIfUnassigned(ctx, s)
 	}
-	err := r.keep(ctx, s)
+	err := r.maintainStandby(ctx, s)
 	switch {
 	case ctx.Err() != nil:
 		return false
-	case errors.As(err, &transient{}):
+	case errors.As(err, &transientError{}):
 		r.cfg.Log.Debug("keeping this node's replica running failed", "server", r.component, "err", err)
-		r.noteHoldup(&r.trouble.holdup, s, err)
+		r.recordTransientError(&r.history.errorStreak, s, err)
 	case err != nil:
-		r.problem = r.complaint(r.problem, err)
+		r.problem = r.stableProblemText(r.problem, err)
 	}
-	r.report(ctx)
+	r.reportPortAndProblem(ctx)
 	return false
 }
 
-// complaint keeps the first words for a problem. Figures in later ones would cost a log entry each.
-func (l *loop) complaint(was string, err error) string {
+// stableProblemText keeps the previous text if err has the same topic, because each change of text, even of a number, costs a Raft log entry.
+func (l *controlLoop) stableProblemText(was string, err error) string {
 	text := fmt.Sprintf("%.500s", strings.ToValidUTF8(err.Error(), "?"))
 	if topic, _, _ := strings.Cut(text, ":"); strings.HasPrefix(was, topic) {
 		return was
@@ -124,71 +125,71 @@ func (l *loop) complaint(was string, err error) string {
 	return text
 }
 
-func (r *replica) report(ctx context.Context) {
-	r.reportReplica(ctx, r.port, cmp.Or(r.problem, r.trouble.holdup.problem))
+func (r *replicaLoop) reportPortAndProblem(ctx context.Context) {
+	r.reportReplica(ctx, r.port, cmp.Or(r.problem, r.history.errorStreak.problem))
 }
 
-func (l *loop) reportReplica(ctx context.Context, port int, problem string) {
+func (l *controlLoop) reportReplica(ctx context.Context, port int, problem string) {
 	me, named := l.cfg.Cluster.State().Replication.At(l.component).Replica(l.cfg.Node)
 	if named && (me.Port != port || me.Problem != problem) && !l.cfg.Offline() {
-		_ = l.propose(ctx, state.ReportReplica{Component: l.component, Node: l.cfg.Node, Port: port, Problem: problem}) // each pass tries
+		_ = l.propose(ctx, state.ReportReplica{Component: l.component, Node: l.cfg.Node, Port: port, Problem: problem}) // retried in the next iteration
 	}
 }
 
-// retire stops a standby that State does not name. One that was promoted is left to the primary's start.
-func (r *replica) retire(ctx context.Context, s *state.State) (over bool) {
+// stopIfUnassigned stops a standby that State no longer lists as a replica. A promoted standby is left running for the primary's start.
+func (r *replicaLoop) stopIfUnassigned(ctx context.Context, s *state.State) (over bool) {
 	all := s.Replication.At(r.component)
 	if _, runs := reconcile.ReplicatedServer(s, r.component); runs && all.Promoting && all.Primary == r.cfg.Node {
 		return false
 	}
-	return !r.cfg.Offline() && r.stop(ctx) == nil // a journal may be older than the standby
+	return !r.cfg.Offline() && r.stop(ctx) == nil // while offline, the local State may be older than the standby
 }
 
-func (r *replica) stop(ctx context.Context) error {
+func (r *replicaLoop) stop(ctx context.Context) error {
 	r.port = 0
 	return r.StopStandby(ctx, r.component)
 }
 
-// keep does the next thing for a replica that State names.
-func (r *replica) keep(ctx context.Context, s *state.State) error {
-	promote, delay, due := r.promotion(ctx, s)
+// maintainStandby takes the next step for an assigned replica: starting, repairing, promoting or stopping its standby.
+func (r *replicaLoop) maintainStandby(ctx context.Context, s *state.State) error {
+	promote, delay, due := r.checkPromotion(ctx, s)
 	if !r.task.runs && !due {
 		return r.stop(ctx)
 	}
-	standby, err := r.open(ctx, s, r.component)
+	standby, err := r.localServer(ctx, s, r.component)
 	if errors.As(err, &Refusal{}) {
 		return cmp.Or(r.stop(ctx), err)
 	} else if err != nil {
-		return err // commits may wait for a standby that runs
+		return err // do not stop a running standby: commits may be waiting for it
 	}
 	role, err := standby.Role()
 	if err != nil {
 		return err
 	}
-	r.trouble.since = cmp.Or(r.trouble.since, time.Now())
-	d := engine.Symptoms{Role: role, Rewound: r.trouble.rewound, Suspect: slices.Contains(s.Replication.At(r.component).Suspects, r.cfg.Node)}
+	r.history.since = cmp.Or(r.history.since, time.Now())
+	d := engine.Symptoms{Role: role, Rewound: r.history.rewound, Suspect: slices.Contains(s.Replication.At(r.component).Suspects, r.cfg.Node)}
 	me, _ := s.Replication.At(r.component).Replica(r.cfg.Node)
 	switch {
 	case role != engine.Replica && me.Status != state.Async, role == engine.NoData && me.Whole:
-		return r.withdraw(ctx, s)
-	case due && time.Since(r.due) >= delay:
+		return r.stopAndMarkAsync(ctx, s)
+	case due && time.Since(r.promotionDueSince) >= delay:
 		return r.promote(ctx, s, standby, role, promote)
-	case !r.task.runs, s.Replication.At(r.component).Promoting: // there is nothing to stream from yet
+	case !r.task.runs, s.Replication.At(r.component).Promoting: // the new primary is not running yet
 		return nil
 	case role == engine.Replica && standby.CanFollow():
-		if d.Replay, err = r.follow(ctx, s, standby); d.Replay.Streaming && r.streams(ctx, s, standby) {
+		if d.Replay, err = r.runStandby(ctx, s, standby); d.Replay.Streaming && r.confirmStreaming(ctx, s, standby) {
 			return nil
 		}
 	}
-	d.Dying = err != nil && r.trouble.deaths >= maxFailures
-	mendErr := r.mend(ctx, s, standby, d)
-	if d.Dying && (mendErr == nil || errors.As(mendErr, &transient{})) {
+	d.Dying = err != nil && r.history.crashes >= maxFailures
+	mendErr := r.repair(ctx, s, standby, d)
+	if d.Dying && (mendErr == nil || errors.As(mendErr, &transientError{})) {
 		return err
 	}
 	return mendErr
 }
 
-func (r *replica) upstream(s *state.State) engine.Upstream {
+func (r *replicaLoop) primaryAddress(s *state.State) engine.Upstream {
 	up := engine.Upstream{Node: r.cfg.Node}
 	if server, _ := reconcile.ReplicatedServer(s, r.component); server.Node == r.task.primary {
 		for _, port := range server.Spec.Ports {
@@ -198,16 +199,16 @@ func (r *replica) upstream(s *state.State) engine.Upstream {
 	return up
 }
 
-// follow runs the standby, and returns what it says, if it answers.
-func (r *replica) follow(ctx context.Context, s *state.State, standby engine.Server) (engine.Replay, error) {
+// runStandby makes sure that the standby is running, and returns its replay status if it answers.
+func (r *replicaLoop) runStandby(ctx context.Context, s *state.State, standby engine.Server) (engine.Replay, error) {
 	r.cfg.AwaitRoutes(ctx, s)
-	port, err := standby.Follow(ctx, r.upstream(s))
+	port, err := standby.Follow(ctx, r.primaryAddress(s))
 	if exited := new(activate.ExitedError); errors.As(err, &exited) {
 		err = fmt.Errorf("%v: %s", exited.Exit, strings.Join(exited.Output[max(0, len(exited.Output)-5):], "; "))
 	}
 	if err != nil {
 		r.port = 0
-		r.trouble.deaths++
+		r.history.crashes++
 		return engine.Replay{}, fmt.Errorf("the standby is not running: %w", err)
 	}
 	replay, err := standby.Replay(ctx)
@@ -215,41 +216,41 @@ func (r *replica) follow(ctx context.Context, s *state.State, standby engine.Ser
 		r.port = 0
 	}
 	me, _ := s.Replication.At(r.component).Replica(r.cfg.Node)
-	cannotConnect := replay.HeldUp && !replay.Streaming && me.Status == state.Async // it connects only after it has replayed all
-	if replay.Paused || cannotConnect {                                             // the next start takes the primary's limits, and has no queries
+	cannotConnect := replay.HeldUp && !replay.Streaming && me.Status == state.Async // a standby connects only after it has replayed all local WAL
+	if replay.Paused || cannotConnect {                                             // a restart adopts the primary's limits, and ends the queries that block replay
 		return engine.Replay{}, r.stop(ctx)
 	}
 	return replay, nil
 }
 
-// streams notes that the standby has a connection. It reports whether the primary agrees that all is well.
-func (r *replica) streams(ctx context.Context, s *state.State, standby engine.Server) bool {
-	r.trouble.holdup = holdup{}
+// confirmStreaming records that the standby is connected. It returns false while the primary still marks the replica as Async.
+func (r *replicaLoop) confirmStreaming(ctx context.Context, s *state.State, standby engine.Server) bool {
+	r.history.errorStreak = errorStreak{}
 	var slotless bool
-	if r.locked(func() { slotless, r.unanswered = r.slotless, time.Time{} }); !slotless && r.due.IsZero() {
+	if r.withLock(func() { slotless, r.unansweredSince = r.slotless, time.Time{} }); !slotless && r.promotionDueSince.IsZero() {
 		slotless = withSenders(ctx, standby, engine.Replica, func(ctx context.Context, c engine.Senders) error { return c.Unreserve(ctx) }) == nil
-		r.locked(func() { r.slotless = slotless })
+		r.withLock(func() { r.slotless = slotless })
 	}
 	if me, _ := s.Replication.At(r.component).Replica(r.cfg.Node); me.Status == state.Async {
 		return false
 	}
-	r.trouble, r.problem = trouble{}, ""
+	r.history, r.problem = repairHistory{}, ""
 	return true
 }
 
-// withdraw stops the standby and takes it out of the record. The log accepts that only if s is up to date about this replica.
-func (r *replica) withdraw(ctx context.Context, s *state.State) error {
+// stopAndMarkAsync stops the standby and marks it as out of sync. The Raft log accepts that only if s is up to date about this replica.
+func (r *replicaLoop) stopAndMarkAsync(ctx context.Context, s *state.State) error {
 	if err := r.stop(ctx); err != nil {
 		return err
 	}
 	me, _ := s.Replication.At(r.component).Replica(r.cfg.Node)
 	if err := r.markAsync(ctx, r.component, me); err != nil {
-		return transient{err}
+		return transientError{err}
 	}
 	return nil
 }
 
-// withSenders does brief work in a session of its own.
+// withSenders opens a temporary database session for managing replication, and calls work with a short timeout.
 func withSenders(ctx context.Context, l engine.Member, role engine.Role, work func(context.Context, engine.Senders) error) error {
 	ctx, cancel := context.WithTimeout(ctx, requestTimeout)
 	defer cancel()

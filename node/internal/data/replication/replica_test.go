@@ -115,7 +115,7 @@ func TestReplicaSaysWhyItDoesNotStream(t *testing.T) {
 			}
 			c.arrange(s)
 			check("at first", "")
-			time.Sleep(holdupPatience + time.Second)
+			time.Sleep(stallReportDelay + time.Second)
 			check("later", c.want)
 			s.n2.streaming = true
 			check("once it streams", "")

@@ -1,5 +1,5 @@
-// Package replication keeps a node's part in the replication of database servers: the commit rule and the slots where it has
-// the primary, and a standby where State names it as a replica.
+// Package replication runs a node's part in replicating database servers and mirrored disks. For a primary, it maintains the replication slots and
+// the commit rule, which names the replicas that a commit must wait for. For a replica, it keeps a standby in sync.
 package replication
 
 import (
@@ -23,12 +23,12 @@ import (
 )
 
 const (
-	busyPoll       = 100 * time.Millisecond // while something is about to happen
-	idlePoll       = time.Second
-	requestTimeout = 5 * time.Second // of a proposal, a query, or a question to another node
+	busyPollInterval = 100 * time.Millisecond // while a change is expected soon
+	idlePollInterval = time.Second
+	requestTimeout   = 5 * time.Second // for a Raft proposal, a database query, or a request to another node
 )
 
-// Cluster is this node's copy of State, and the way to change it.
+// Cluster gives access to this node's copy of State, and proposes changes to it.
 type Cluster interface {
 	State() *state.State
 	Watch() (changed <-chan struct{}, stop func())
@@ -36,49 +36,49 @@ type Cluster interface {
 	Propose(context.Context, ...state.Command) ([]state.Result, error)
 }
 
-// Config is what a Manager needs.
+// Config holds the dependencies of a Manager.
 type Config struct {
 	Node    string // this node's id
 	Cluster Cluster
-	Modules map[string]activate.Replicator // by type, which is the container in a server's custody key
+	Modules map[string]activate.Replicator // by service type, which is also the container part of a server's custody key
 	Peers   *peer.Client
 	Log     *slog.Logger
 
 	Emit      func(api.Event)
 	SoleVoter func() bool
-	// Booting reports whether the agent still waits for a newer State than its journal's. Offline says that none came.
+	// Booting reports whether the agent is still waiting for a State newer than the one on its disk. Offline reports that it gave up waiting.
 	Booting, Offline func() bool
 	StateDir         func(component string) string
 	// Instance describes a server as if it were on this node. It returns a Refusal if the node may not run it.
 	Instance func(context.Context, *state.State, state.Instance) (activate.Instance, error)
-	// AwaitRoutes returns when connections of services follow a State.
+	// AwaitRoutes waits until this node routes service connections according to the given State.
 	AwaitRoutes func(context.Context, *state.State)
-	// Starts reports whether the agent is starting an instance now. A start has its own deadline.
+	// Starts reports whether the agent is currently starting an instance. A start has its own deadline.
 	Starts func(instance string) bool
-	// Sick reports whether the disk is full or fails. Then only ProposeAround may reach the leader.
+	// Sick reports whether this node's disk is full or failing. Proposals can then reach the leader only through ProposeAround.
 	Sick          func() bool
 	ProposeAround func(context.Context, ...state.Command) ([]state.Result, error)
-	// KeepStray saves stopped data that have no custody as a stray snapshot.
+	// KeepStray saves a stopped, non-authoritative copy of a service's data as a stray snapshot, which is never restored automatically.
 	KeepStray func(context.Context, state.InstanceSpec, Worth) error
-	// Entrust gets the key of a component's snapshots. State keeps its readers, and so knows every node that has had the data.
+	// Entrust fetches the key of a service's snapshots. State records who has that key, and so knows every node that has had the data.
 	Entrust func(_ context.Context, component string) error
-	// BeforeSwitchover is called on the primary's node while it still serves.
+	// BeforeSwitchover is called on the primary's node before a switchover, while the primary still serves clients.
 	BeforeSwitchover func(context.Context, state.Instance)
 
 	Mirror MirrorConfig
 }
 
-// Worth says what data may have that are about to be replaced.
+// Worth classifies what would be lost with a copy of the data that is about to be replaced.
 type Worth int
 
-// Worths.
+// What a replaced copy may contain.
 const (
-	Unacknowledged Worth = iota // only commits that no client was told of
+	Unacknowledged Worth = iota // only commits that were never acknowledged to a client
 	OtherHistory                // commits from before a restore or a take-over
-	LostCommits                 // acknowledged ones that the primary lacks
+	LostCommits                 // acknowledged commits that the primary lacks
 )
 
-// Refusal says that a server asks for rights which this node does not give.
+// Refusal is the error for a server that needs privileges which this node does not grant.
 type Refusal struct{ Reason error }
 
 func (r Refusal) Error() string { return r.Reason.Error() }
@@ -88,147 +88,147 @@ type Manager struct {
 	cfg     Config
 	ask     func(ctx context.Context, node string, timeout time.Duration, q Question) (Answer, error)
 	syncDir func(dir string) error
-	data    locks.ByName  // by component: held for a pass of its replica, and by Exclude
-	ended   chan struct{} // capacity 1: a loop has ended
+	data    locks.ByName  // locks each server's data; held during an iteration of its replica loop, and by Exclude
+	ended   chan struct{} // capacity 1: signals that a loop has ended
 
 	comparing sync.Mutex // held while a part of any mirror is compared, and for the pause after it
 
-	mu        sync.Mutex // guards the maps, and what the loops say it does
-	primaries map[string]*primary
-	replicas  map[string]*replica
+	mu        sync.Mutex // guards the maps below, and the loops' fields that are marked as guarded by mu
+	primaries map[string]*primaryLoop
+	replicas  map[string]*replicaLoop
 	mirrors   map[string]*mirror
 }
 
-// New returns a Manager that does nothing before Run.
+// New returns a Manager. Its loops start only with Run.
 func New(cfg Config) *Manager {
-	m := &Manager{cfg: cfg, syncDir: durable.SyncDir, ended: make(chan struct{}, 1), primaries: map[string]*primary{}, replicas: map[string]*replica{}}
+	m := &Manager{cfg: cfg, syncDir: durable.SyncDir, ended: make(chan struct{}, 1), primaries: map[string]*primaryLoop{}, replicas: map[string]*replicaLoop{}}
 	m.ask = m.askPeer
 	m.mirrors = map[string]*mirror{}
 	return m
 }
 
-// module returns that of a component; nil if its type is from a later release. Such a component gets no loop.
-func (m *Manager) module(component string) activate.Replicator {
+// moduleFor returns the module that replicates a server, or nil if the server's type is from a later release. Such a server gets no loop.
+func (m *Manager) moduleFor(component string) activate.Replicator {
 	_, _, typ := state.SplitCustodyKey(component)
 	return m.cfg.Modules[typ]
 }
 
-func (m *Manager) member(component string) engine.Member {
-	return m.module(component).Member(m.cfg.StateDir(component))
+func (m *Manager) localMember(component string) engine.Member {
+	return m.moduleFor(component).Member(m.cfg.StateDir(component))
 }
 
-// standbys returns the components that have one running.
-func (m *Manager) standbys(ctx context.Context) (all []string) {
+// runningStandbys returns the custody keys of the servers that have a standby running on this node.
+func (m *Manager) runningStandbys(ctx context.Context) (all []string) {
 	for _, module := range m.cfg.Modules {
-		components, _ := module.Standbys(ctx) // a keeper that does not answer is replaced, and its standbys end with it
+		components, _ := module.Standbys(ctx) // an unresponsive keeper (process supervisor) is replaced, which ends its standbys
 		all = append(all, components...)
 	}
 	return all
 }
 
-// loop is the common part of primary and replica.
-type loop struct {
+// controlLoop holds the fields that the primary, replica and mirror loops share.
+type controlLoop struct {
 	*Manager
 	component string
 	wake      chan struct{} // capacity 1
-	seen      string        // what concerned it of the last State; guarded by mu
+	seen      string        // the relevant parts of the last State, to detect changes; guarded by mu
 }
 
-func (m *Manager) newLoop(component string) loop {
-	return loop{Manager: m, component: component, wake: make(chan struct{}, 1)}
+func (m *Manager) newLoop(component string) controlLoop {
+	return controlLoop{Manager: m, component: component, wake: make(chan struct{}, 1)}
 }
 
-func signal(c chan<- struct{}) {
+func notifyNonBlocking(c chan<- struct{}) {
 	select {
 	case c <- struct{}{}:
 	default:
 	}
 }
 
-// notice wakes the loop if s concerns it. So other deployments cause no queries.
-func (l *loop) notice(s *state.State) {
+// wakeIfAffected wakes the loop only if s changes something about its server, so that unrelated deployments cause no database queries.
+func (l *controlLoop) wakeIfAffected(s *state.State) {
 	server, runs := reconcile.ReplicatedServer(s, l.component)
 	_, _, due := reconcile.Promotion(s, l.component, l.cfg.Node)
 	blocked := state.CommitRuleOf(s, l.component, l.cfg.Node).Blocked
 	if now := fmt.Sprint(s.Replication.At(l.component), server.Key, server.Phase, runs, due, blocked); now != l.seen {
 		l.seen = now
-		signal(l.wake)
+		notifyNonBlocking(l.wake)
 	}
 }
 
-// Run works until ctx ends. The standbys keep running.
+// Run runs the replication loops until ctx ends. The standbys keep running afterwards.
 func (m *Manager) Run(ctx context.Context) {
 	changed, stop := m.cfg.Cluster.Watch()
 	defer stop()
 	var loops sync.WaitGroup
 	defer loops.Wait()
 	m.mirrorsOnDisk()
-	for left := m.standbys(ctx); ctx.Err() == nil; left = nil {
-		m.arrange(ctx, &loops, left)
-		m.arrangeMirrors(ctx, &loops)
+	for left := m.runningStandbys(ctx); ctx.Err() == nil; left = nil {
+		m.startAndWakeLoops(ctx, &loops, left)
+		m.startMirrorLoops(ctx, &loops)
 		wait.Until(ctx, time.Time{}, changed, m.ended)
 	}
 }
 
-// arrange starts and wakes the loops. Each ends by itself. standbys get a loop even if State does not name them.
-func (m *Manager) arrange(ctx context.Context, loops *sync.WaitGroup, standbys []string) {
+// startAndWakeLoops starts and wakes the loops, which end by themselves. The given standbys get a loop even if State does not list them.
+func (m *Manager) startAndWakeLoops(ctx context.Context, loops *sync.WaitGroup, standbys []string) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	start := func(run func(context.Context), forget func()) {
 		loops.Go(func() {
 			run(ctx)
-			m.locked(forget)
-			signal(m.ended)
+			m.withLock(forget)
+			notifyNonBlocking(m.ended)
 		})
 	}
 	s := m.cfg.Cluster.State()
 	for component, all := range s.Replication.All() {
-		if m.module(component) == nil {
+		if m.moduleFor(component) == nil {
 			continue
 		}
 		if _, named := all.Replica(m.cfg.Node); named {
 			standbys = append(standbys, component)
 		}
 		if all.Primary == m.cfg.Node && m.primaries[component] == nil {
-			m.primaries[component] = &primary{loop: m.newLoop(component)}
+			m.primaries[component] = &primaryLoop{controlLoop: m.newLoop(component)}
 			start(m.primaries[component].run, func() { delete(m.primaries, component) })
 		}
 	}
 	for _, component := range standbys {
 		if m.replicas[component] == nil {
-			m.replicas[component] = &replica{loop: m.newLoop(component), cancel: func() {}}
+			m.replicas[component] = &replicaLoop{controlLoop: m.newLoop(component), cancel: func() {}}
 			start(m.replicas[component].run, func() { delete(m.replicas, component) })
 		}
 	}
 	for _, p := range m.primaries {
-		p.notice(s)
+		p.wakeIfAffected(s)
 	}
 	for _, r := range m.replicas {
-		if r.notice(s); r.task != r.taskIn(s) {
+		if r.wakeIfAffected(s); r.task != r.assignmentIn(s) {
 			r.cancel()
 		}
 	}
 }
 
-func (m *Manager) locked(f func()) {
+func (m *Manager) withLock(f func()) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	f()
 }
 
-// Exclude keeps the replica's loop away from a component's data until release is called. A pass under way ends as soon as State
-// gives the data another purpose. The standby keeps running.
+// Exclude locks a server's data against the replica loop until release is called. An iteration that holds the lock is cancelled as soon as State
+// gives this node a different role. The standby keeps running.
 func (m *Manager) Exclude(component string) (release func()) { return m.data.Lock(component) }
 
-// StopStandby shuts down the standby of a component, if there is one. The caller holds Exclude.
+// StopStandby shuts down this node's standby of a server, if there is one. The caller holds Exclude.
 func (m *Manager) StopStandby(ctx context.Context, component string) error {
-	return m.module(component).StopStandby(ctx, m.bare(component))
+	return m.moduleFor(component).StopStandby(ctx, m.minimalInstance(component))
 }
 
-// StopAll shuts down all standbys and mirrors, after Run. A standby that fails to do so ends with the keeper.
+// StopAll shuts down all standbys and mirrors after Run has returned. A standby that fails to stop ends with the keeper (process supervisor).
 func (m *Manager) StopAll(ctx context.Context) {
 	var stops sync.WaitGroup
-	for _, component := range m.standbys(ctx) {
+	for _, component := range m.runningStandbys(ctx) {
 		stops.Go(func() { _ = m.StopStandby(ctx, component) })
 	}
 	for _, x := range m.mirrorsOnDisk() {
@@ -241,8 +241,8 @@ func (m *Manager) StopAll(ctx context.Context) {
 	stops.Wait()
 }
 
-// bare returns an instance that only names a component's data.
-func (m *Manager) bare(component string) activate.Instance {
+// minimalInstance returns an Instance with just enough fields to find a server's data and stop it.
+func (m *Manager) minimalInstance(component string) activate.Instance {
 	system, service, container := state.SplitCustodyKey(component)
 	server, _ := reconcile.ReplicatedServer(m.cfg.Cluster.State(), component)
 	return activate.Instance{System: system, Service: service, Container: container, StateDir: m.cfg.StateDir(component), Spec: activate.Spec{Grace: server.Spec.Grace}}
@@ -253,7 +253,7 @@ func (m *Manager) emit(kind, component, format string, args ...any) {
 	m.cfg.Emit(api.Event{Kind: kind, System: system, Service: service, Message: fmt.Sprintf(format, args...)})
 }
 
-// propose returns nil once the local State shows that a command was accepted.
+// propose submits a command to the Raft log, and returns nil once the local State shows that it was accepted.
 func (m *Manager) propose(ctx context.Context, c state.Command) error {
 	ctx, cancel := context.WithTimeout(ctx, requestTimeout)
 	defer cancel()
@@ -267,7 +267,7 @@ func (m *Manager) propose(ctx context.Context, c state.Command) error {
 	return res[0].Err()
 }
 
-// markAsync takes a replica out of the record. It fails if the replica has changed in the log since.
+// markAsync marks a replica as out of sync in the Raft log. It fails if the replica's entry has changed since r was read.
 func (m *Manager) markAsync(ctx context.Context, component string, r state.Replica) error {
 	return m.propose(ctx, state.MarkReplica{Component: component, Node: m.cfg.Node, Replica: r.Node, Base: r.Revision, Status: state.Async})
 }
@@ -275,13 +275,13 @@ func (m *Manager) markAsync(ctx context.Context, component string, r state.Repli
 // Lag says how far a replica is behind its primary.
 type Lag struct {
 	Component string
-	Node      string // its id
+	Node      string // id of the replica's node
 	Streaming bool
-	Bytes     int64         // of WAL that it has not replayed; 0 if that is unknown
-	Time      time.Duration // from a commit to its replay; without a stream, for how long there was none
+	Bytes     int64         // bytes of WAL that the replica has not replayed; 0 if unknown
+	Time      time.Duration // delay between a commit and its replay; if not streaming, the time since the stream ended
 }
 
-// Lags returns those of the replicas of the primaries that run here, as last observed.
+// Lags returns the last observed lag of each replica whose primary runs on this node.
 func (m *Manager) Lags() (all []Lag) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
@@ -297,7 +297,7 @@ type Clone struct {
 	Done, Total int64
 }
 
-// Clones returns those under way on this node.
+// Clones returns the progress of the clones and rewinds that are running on this node.
 func (m *Manager) Clones() (all []Clone) {
 	m.mu.Lock()
 	defer m.mu.Unlock()

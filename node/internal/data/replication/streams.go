@@ -9,37 +9,36 @@ import (
 )
 
 const (
-	// nearBytes is the lag up to which commits may begin to wait for a replica.
-	nearBytes = 32 << 20
-	// longestStep bounds the time that one sample accounts for. After a longer pause, this node was stalled itself.
-	longestStep = 2 * idlePoll
+	// maxLagBytesToJoin is the largest lag at which commits may start to wait for a replica.
+	maxLagBytesToJoin = 32 << 20
+	// maxSampleInterval caps the stall time that one sample adds to a replica. A longer gap between samples means that this node itself was stalled.
+	maxSampleInterval = 2 * idlePollInterval
 )
 
-// barrier is the result of Member.Barrier for the rule of one revision of a Replication.
-type barrier struct {
+// walBarrier is a WAL position written after a revision's commit rule took effect. A replica that has flushed past it has caught up.
+type walBarrier struct {
 	revision uint64
 	position engine.Position
 }
 
-// streams follows the samples of one session.
-type streams struct {
+// streamTracker derives the progress and stalls of each replica from successive samples of the primary's replication streams.
+type streamTracker struct {
 	last     engine.Sample
 	at       time.Time
 	observed map[string]reconcile.Stream
-	replayed map[string]engine.Position // as last heard
+	replayed map[string]engine.Position // each replica's last known replay position
 }
 
-// add returns the streams after one more sample.
-func (t streams) add(all state.Replication, sample engine.Sample, b barrier, now time.Time) streams {
-	next := streams{sample, now, map[string]reconcile.Stream{}, map[string]engine.Position{}}
+func (t streamTracker) withSample(all state.Replication, sample engine.Sample, b walBarrier, now time.Time) streamTracker {
+	next := streamTracker{sample, now, map[string]reconcile.Stream{}, map[string]engine.Position{}}
 	for _, r := range all.Replicas {
 		sender, streaming := sample.Senders[r.Node]
 		before, streamed := t.last.Senders[r.Node]
 		var stream reconcile.Stream
 		if was, known := t.observed[r.Node]; known && (!streaming || streamed && sender.Flushed <= before.Flushed && sender.Flushed < t.last.Flushed) {
-			stream.Stalled = was.Stalled + min(now.Sub(t.at), longestStep)
+			stream.Stalled = was.Stalled + min(now.Sub(t.at), maxSampleInterval)
 		}
-		stream.Near = streaming && stream.Stalled == 0 && sender.Flushed+nearBytes >= sample.Flushed
+		stream.Near = streaming && stream.Stalled == 0 && sender.Flushed+maxLagBytesToJoin >= sample.Flushed
 		if streaming && r.Status == state.CatchingUp && b.revision >= r.Revision && sender.Flushed >= b.position {
 			stream.CaughtUp = r.Revision
 		}
@@ -48,7 +47,7 @@ func (t streams) add(all state.Replication, sample engine.Sample, b barrier, now
 	return next
 }
 
-func (t streams) lags(component string) (all []Lag) {
+func (t streamTracker) lags(component string) (all []Lag) {
 	for _, node := range state.SortedKeys(t.observed) {
 		sender, streaming := t.last.Senders[node]
 		lag := Lag{Component: component, Node: node, Streaming: streaming, Time: t.observed[node].Stalled}

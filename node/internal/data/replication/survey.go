@@ -11,12 +11,12 @@ import (
 	"github.com/isonomia-mesh/isonomia/node/peer"
 )
 
-// Survey asks nodes, this one too, how far their data of a server go.
+// Survey asks the given nodes, which may include this one, how much of a server's data they have. Nodes that do not answer are left out.
 func (m *Manager) Survey(ctx context.Context, component string, nodes []string, timeout time.Duration) reconcile.Copies {
 	copies := reconcile.Copies{}
 	for _, a := range peer.Each(nodes, func(node string) (Answer, error) {
 		if node != m.cfg.Node {
-			return m.ask(ctx, node, timeout, Question{Kind: askCopy, Component: component})
+			return m.ask(ctx, node, timeout, Question{Kind: askDataPosition, Component: component})
 		}
 		ctx, cancel := context.WithTimeout(ctx, timeout)
 		defer cancel()
@@ -29,14 +29,14 @@ func (m *Manager) Survey(ctx context.Context, component string, nodes []string, 
 	return copies
 }
 
-// inspect fails only if it has run out of time.
+// inspect describes this node's copy of a server's data. Errors are reported in Copy.Fault; it fails only if ctx ends.
 func (m *Manager) inspect(ctx context.Context, component string) (Answer, error) {
 	var c state.ServerCopy
 	var err error
 	if state.IsMirror(component) {
-		c, err = m.mirror(component).inspect(ctx)
+		c, err = m.mirrorFor(component).inspect(ctx)
 	} else {
-		c, err = m.member(component).Inspect(ctx)
+		c, err = m.localMember(component).Inspect(ctx)
 	}
 	if err != nil {
 		c = state.ServerCopy{Fault: fmt.Sprintf("%.300s", strings.ToValidUTF8(err.Error(), "?"))}

@@ -15,21 +15,21 @@ import (
 )
 
 const (
-	// primaryPatience is how long a move waits to be named as a replica, or for a primary that does not answer. Then it goes by snapshot.
-	primaryPatience = 30 * time.Second
-	// confirmPatience is the time for the leader to notice a dead target, and to call the move off.
-	confirmPatience = 10 * time.Second
+	// switchoverSetupTimeout is how long a move waits for its target to become a replica, or for the primary to answer, before it uses a snapshot.
+	switchoverSetupTimeout = 30 * time.Second
+	// switchoverConfirmTimeout gives the leader time to notice that a switchover's target is dead, and to cancel the move.
+	switchoverConfirmTimeout = 10 * time.Second
 )
 
-// AwaitSync returns when this node can take a server over by a switchover, or when that is impossible. It fails if the replica has a problem.
+// AwaitSync waits until this node can take over a server by a switchover, or until that is impossible. It fails if the replica has a problem.
 func (m *Manager) AwaitSync(ctx context.Context, component string) error {
 	changed, stop := m.cfg.Cluster.Watch()
 	defer stop()
-	for began := time.Now(); ctx.Err() == nil; wait.For(ctx, idlePoll, changed) {
+	for began := time.Now(); ctx.Err() == nil; wait.For(ctx, idlePollInterval, changed) {
 		s, unanswered := m.cfg.Cluster.State(), began
-		m.locked(func() {
+		m.withLock(func() {
 			if r := m.replicas[component]; r != nil {
-				unanswered = r.unanswered
+				unanswered = r.unansweredSince
 			}
 		})
 		all := s.Replication.At(component)
@@ -38,10 +38,10 @@ func (m *Manager) AwaitSync(ctx context.Context, component string) error {
 			return nil
 		case me.Status == state.Sync:
 			if err := m.checkpointBoth(ctx, all.Primary, component); err != nil {
-				m.cfg.Log.Info("cannot write a checkpoint before a switchover", "server", component, "err", err) // that only lengthens the pause
+				m.cfg.Log.Info("cannot write a checkpoint before a switchover", "server", component, "err", err) // without the checkpoint, the switchover only takes longer
 			}
 			return ctx.Err()
-		case !unanswered.IsZero() && time.Since(unanswered) > primaryPatience:
+		case !unanswered.IsZero() && time.Since(unanswered) > switchoverSetupTimeout:
 			return nil
 		case me.Problem != "":
 			return errors.New(me.Problem)
@@ -50,14 +50,14 @@ func (m *Manager) AwaitSync(ctx context.Context, component string) error {
 	return ctx.Err()
 }
 
-// checkpointBoth leaves both servers little to write when they shut down. The second round writes what came during the first.
+// checkpointBoth checkpoints primary and replica, so that they shut down quickly. A second round writes what arrived during the first.
 func (m *Manager) checkpointBoth(ctx context.Context, primary, component string) error {
 	ctx, cancel := context.WithTimeout(ctx, checkpointTimeout)
 	defer cancel()
 	for _, kind := range []questionKind{askSwitchover, askCheckpoint} {
 		a, err := m.ask(ctx, primary, checkpointTimeout, Question{Kind: kind, Component: component})
 		if err == nil {
-			err = m.member(component).CheckpointAt(ctx, a.Checkpoint)
+			err = m.localMember(component).CheckpointAt(ctx, a.Checkpoint)
 		}
 		if err != nil {
 			return err
@@ -66,22 +66,22 @@ func (m *Manager) checkpointBoth(ctx context.Context, primary, component string)
 	return nil
 }
 
-// confirm returns nil if this node's replica has all WAL of a primary that was shut down.
-func (m *Manager) confirm(ctx context.Context, s *state.State, q Question) error {
-	l := m.member(q.Component)
+// confirmShutdownReceived returns nil if this node's replica has all WAL of a primary that was shut down.
+func (m *Manager) confirmShutdownReceived(ctx context.Context, s *state.State, q Question) error {
+	l := m.localMember(q.Component)
 	if lineage, err := l.Lineage(); err != nil || lineage != q.Lineage {
 		return errors.Join(errors.New("the replica does not have the same data as the primary"), err)
 	}
-	m.reserve(ctx, s, q.Component)
+	m.reserveWALForPeers(ctx, s, q.Component)
 	return l.AwaitShutdown(ctx, q.Shutdown)
 }
 
-// Successor returns the node that can have the data of a stopped primary without a snapshot; "" = none. Data that were not shut down
-// cleanly may be damaged, so their primary is deposed if a replica can take its place. Then replaced is true.
+// Successor returns the node that can take over a stopped primary's data without a snapshot, or "" if there is none. Data that was not shut down
+// cleanly may be damaged, so such a primary is deposed if a replica can take its place; replaced is then true.
 func (m *Manager) Successor(ctx context.Context, r state.Instance, in activate.Instance) (to string, replaced bool) {
-	q, unclean := m.shutdownOf(ctx, r.CustodyKey(), in)
+	q, unclean := m.shutdownConfirmRequest(ctx, r.CustodyKey(), in)
 	var err error
-	for began := time.Now(); ctx.Err() == nil; wait.For(ctx, busyPoll) {
+	for began := time.Now(); ctx.Err() == nil; wait.For(ctx, busyPollInterval) {
 		s := m.cfg.Cluster.State()
 		to, target := state.SwitchoverTo(s, s.Instances.At(r.Key)), state.MovesTo(s, r.InstanceSpec)
 		_, named := s.Replication.At(r.CustodyKey()).Replica(target)
@@ -96,11 +96,11 @@ func (m *Manager) Successor(ctx context.Context, r state.Instance, in activate.I
 			return to, false
 		case keepsData && canBeDeposed && (unclean != nil || all.Behind):
 			if all.Failure == "" {
-				_ = m.reportPrimary(ctx, s, state.ReportPrimary{Component: r.CustodyKey(), Cause: state.PrimaryFaulty, Failure: "it was stopped to hand over to a replica, but was not shut down cleanly"}) // each round tries
+				_ = m.reportPrimary(ctx, s, state.ReportPrimary{Component: r.CustodyKey(), Cause: state.PrimaryFaulty, Failure: "it was stopped to hand over to a replica, but was not shut down cleanly"}) // retried in the next round
 			}
 		case !keepsData || !named && !s.Nodes.At(target).Down:
 			return "", false
-		case unclean != nil || time.Since(began) > confirmPatience:
+		case unclean != nil || time.Since(began) > switchoverConfirmTimeout:
 			m.emit(api.EventReplica, r.CustodyKey(), "the database server moves to %s through a snapshot instead of a switchover: %v", s.NodeName(target), cmp.Or(unclean, err, errors.New("the replica on that node is not in sync")))
 			return "", false
 		case to != "":
@@ -112,9 +112,9 @@ func (m *Manager) Successor(ctx context.Context, r state.Instance, in activate.I
 	return "", false
 }
 
-// shutdownOf returns the question for the last record of a stopped primary.
-func (m *Manager) shutdownOf(ctx context.Context, component string, in activate.Instance) (Question, error) {
-	server, err := m.module(component).Server(ctx, in)
+// shutdownConfirmRequest builds the request that asks a replica whether it has received the last WAL record of a stopped primary.
+func (m *Manager) shutdownConfirmRequest(ctx context.Context, component string, in activate.Instance) (Question, error) {
+	server, err := m.moduleFor(component).Server(ctx, in)
 	if err != nil {
 		return Question{}, err
 	}
@@ -123,15 +123,15 @@ func (m *Manager) shutdownOf(ctx context.Context, component string, in activate.
 		return Question{}, err
 	}
 	lineage, err := server.Lineage()
-	return Question{Kind: askConfirm, Component: component, Lineage: lineage, Shutdown: last}, err
+	return Question{Kind: askConfirmShutdown, Component: component, Lineage: lineage, Shutdown: last}, err
 }
 
-// HandedOver follows the report of a switchover. If the log has accepted it, the data here become a replica's: they have nothing of their own.
+// HandedOver is called after a switchover was reported. If the Raft log has accepted it, this node's data is demoted to a replica.
 func (m *Manager) HandedOver(ctx context.Context, component string, in activate.Instance, to string) {
 	if to == m.cfg.Node {
 		return
 	}
-	if err := m.demote(ctx, component, in, to); err != nil { // a replica's pass does it, or gc saves a stray
+	if err := m.demote(ctx, component, in, to); err != nil { // the replica loop demotes it later, or gc saves it as a stray snapshot
 		m.cfg.Log.Info("cannot demote a former primary", "server", component, "err", err)
 	}
 }
@@ -142,7 +142,7 @@ func (m *Manager) demote(ctx context.Context, component string, in activate.Inst
 	if s.Replication.At(component).Primary != successor {
 		return nil
 	}
-	server, err := m.module(component).Server(ctx, in)
+	server, err := m.moduleFor(component).Server(ctx, in)
 	if err != nil {
 		return err
 	}

@@ -13,25 +13,25 @@ import (
 )
 
 const (
-	// beat is the unit in which a primary's trouble is counted. A ticker drops the beats that fall into a pause of the machine.
-	beat = 500 * time.Millisecond
-	// A primary that serves is looked at every calmBeats. A look that takes stuckBeats waits for the disk.
-	calmBeats, stuckBeats = 4, 30
-	// reportPause is the least time between two equal reports. A node whose disk fails does not see them in its State.
-	reportPause = 10 * time.Second
-	// leastRoom is the free space below which a server's writes fail.
-	leastRoom = 1 << 20
+	// healthTick is the unit in which a primary's failure is timed. Counting ticks instead of reading the clock ignores pauses of the whole machine.
+	healthTick = 500 * time.Millisecond
+	// A healthy primary is checked every ticksBetweenChecks. A check that takes ticksUntilStuck is assumed to be blocked on the disk.
+	ticksBetweenChecks, ticksUntilStuck = 4, 30
+	// failureReportInterval is the minimum time between equal failure reports. A node with a failing disk never sees its own report arrive in State.
+	failureReportInterval = 10 * time.Second
+	// minFreeBytes is the free disk space below which a database server's writes fail.
+	minFreeBytes = 1 << 20
 
-	faultOfDisk = "its disk fails"
-	stallOfDisk = "the primary's disk does not answer"
+	diskFaultMessage = "its disk fails"
+	diskStallMessage = "the primary's disk does not answer"
 )
 
-// watch tells the log when the primary has failed, and when it serves again. It needs no disk for that.
-func (l *loop) watch(ctx context.Context, vitals func(context.Context, state.Instance) state.Vitals, falters *atomic.Bool) {
-	ticker := time.NewTicker(beat)
+// monitorPrimaryHealth reports to the Raft log when the primary fails, and when it recovers. It works even if the local disk does not.
+func (l *controlLoop) monitorPrimaryHealth(ctx context.Context, vitals func(context.Context, state.Instance) state.Vitals, falters *atomic.Bool) {
+	ticker := time.NewTicker(healthTick)
 	defer ticker.Stop()
 	var pulse reconcile.Pulse
-	var look chan state.Vitals // nil: none is under way
+	var look chan state.Vitals // result of the running health check; nil if none is running
 	var failedAt time.Time
 	for beats := 0; ; {
 		var seen *state.Vitals
@@ -47,7 +47,7 @@ func (l *loop) watch(ctx context.Context, vitals func(context.Context, state.Ins
 		all := s.Replication.At(l.component)
 		r, watched := reconcile.WatchedPrimary(s, l.component, l.cfg.Node)
 		matters := s.Version >= state.DeposalVersion && (len(all.Replicas) > 0 || all.Failure != "" || state.IsMirror(l.component))
-		// A disk that fails may also be why the node seems offline, or why a start does not end.
+		// Being offline or starting is no excuse if the disk is failing, because the disk may be the cause.
 		excused := (l.cfg.Offline() || l.cfg.Starts(r.Key)) && !l.cfg.Sick()
 		switch {
 		case !watched || !matters || l.cfg.Booting() || excused:
@@ -55,54 +55,54 @@ func (l *loop) watch(ctx context.Context, vitals func(context.Context, state.Ins
 			beats = 0
 			continue
 		case seen != nil:
-			step := time.Duration(beats) * beat
-			if !pulse.Ails() && seen.Fault != "" { // it may have begun just now
+			step := time.Duration(beats) * healthTick
+			if !pulse.Ails() && seen.Fault != "" { // the fault may have started only just now
 				step = 0
 			}
 			pulse, beats = pulse.After(*seen, step), 0
-		case look != nil && beats >= stuckBeats:
-			pulse = pulse.After(state.Vitals{Stall: stallOfDisk}, beat)
-		case look == nil && (pulse.Ails() || beats >= calmBeats):
+		case look != nil && beats >= ticksUntilStuck:
+			pulse = pulse.After(state.Vitals{Stall: diskStallMessage}, healthTick)
+		case look == nil && (pulse.Ails() || beats >= ticksBetweenChecks):
 			result := make(chan state.Vitals, 1)
 			look = result
-			go func() { result <- vitals(ctx, r) }() // a disk may hold it for ever
+			go func() { result <- vitals(ctx, r) }() // a hung disk may block this check forever
 		}
 		falters.Store(pulse.Falters())
-		mountHasChanged := (pulse.Cause() == state.MirrorDoesNotMount) != (all.Cause == state.MirrorDoesNotMount) // that decides on take-overs
+		mountHasChanged := (pulse.Cause() == state.MirrorDoesNotMount) != (all.Cause == state.MirrorDoesNotMount) // this cause decides whether a take-over may start
 		switch failure := pulse.Failure(s.PolicyOf(l.component)); {
-		case seen == nil && beats < stuckBeats: // the pulse may be from before a start that has succeeded
-		case failure != "" && (all.Failure == "" || mountHasChanged && !all.Behind) && time.Since(failedAt) > reportPause:
+		case seen == nil && beats < ticksUntilStuck: // no fresh check: the recorded failure may predate a successful start
+		case failure != "" && (all.Failure == "" || mountHasChanged && !all.Behind) && time.Since(failedAt) > failureReportInterval:
 			failedAt = time.Now()
 			err := l.reportPrimary(ctx, s, state.ReportPrimary{Component: l.component, Cause: pulse.Cause(), Failure: failure})
 			if refused := new(state.ResultError); errors.As(err, &refused) {
-				return // it has been replaced
+				return // this primary has been replaced
 			}
 		case seen != nil && pulse.Steady() && all.Failure != "" && !all.Behind:
-			_ = l.reportPrimary(ctx, s, state.ReportPrimary{Component: l.component}) // each look tries
+			_ = l.reportPrimary(ctx, s, state.ReportPrimary{Component: l.component}) // retried at the next check
 		}
 	}
 }
 
-func (p *primary) vitals(ctx context.Context, r state.Instance) state.Vitals {
-	if space, err := disk.SpaceAt(p.cfg.StateDir(p.component)); err == nil && space.Size > 0 && space.Free < leastRoom {
+func (p *primaryLoop) checkHealth(ctx context.Context, r state.Instance) state.Vitals {
+	if space, err := disk.SpaceAt(p.cfg.StateDir(p.component)); err == nil && space.Size > 0 && space.Free < minFreeBytes {
 		return state.Vitals{Fault: "the primary's disk is full"}
 	}
 	if r.Phase == state.Failed {
 		return state.Vitals{Fault: "the database server does not start: " + r.Reason}
 	}
-	v := p.member(p.component).Vitals(ctx)
-	// A server may wait for its disk where it reports no wait, or seem to wait for a lock. This sync then hangs too.
-	if seemsWell := v == (state.Vitals{}); seemsWell && p.diskFails() {
-		v.Fault = faultOfDisk
+	v := p.localMember(p.component).Vitals(ctx)
+	// A server blocked on its disk may report no wait, or a wait for a lock. The directory sync below then hangs too, which reveals the stall.
+	if seemsWell := v == (state.Vitals{}); seemsWell && p.isDiskFailing() {
+		v.Fault = diskFaultMessage
 	}
 	return v
 }
 
-func (l *loop) diskFails() bool {
+func (l *controlLoop) isDiskFailing() bool {
 	return l.cfg.Sick() && errors.Is(l.syncDir(l.cfg.StateDir(l.component)), syscall.EIO)
 }
 
-// reportPrimary does not wait for the local State, which a failing disk holds up.
+// reportPrimary proposes a report on the primary's health. It does not wait for the local State to update, which a failing disk would block.
 func (m *Manager) reportPrimary(ctx context.Context, s *state.State, report state.ReportPrimary) error {
 	report.Node = m.cfg.Node
 	report.Epoch = s.Custody.At(report.Component).Epoch

@@ -22,8 +22,8 @@ func TestWatchReportsWhatLasts(t *testing.T) {
 		s.Sync("n2")
 		ctx, cancel := context.WithCancel(t.Context())
 		defer cancel()
-		p := &primary{loop: s.n1.manager.newLoop(s.component)}
-		go p.watch(ctx, p.vitals, &p.falters)
+		p := &primaryLoop{controlLoop: s.n1.manager.newLoop(s.component)}
+		go p.monitorPrimaryHealth(ctx, p.checkHealth, &p.unhealthy)
 		for _, step := range []struct {
 			fault string
 			lasts time.Duration
@@ -56,8 +56,8 @@ func TestWatchTriesASickDiskItself(t *testing.T) {
 			s.Sync("n2")
 			s.n1.manager.cfg.Sick = func() bool { return true }
 			s.n1.manager.syncDir = func(string) error { wait.For(t.Context(), c.takes); return c.err }
-			p := &primary{loop: s.n1.manager.newLoop(s.component)}
-			go p.watch(t.Context(), p.vitals, &p.falters)
+			p := &primaryLoop{controlLoop: s.n1.manager.newLoop(s.component)}
+			go p.monitorPrimaryHealth(t.Context(), p.checkHealth, &p.unhealthy)
 			time.Sleep(30 * time.Second)
 			if got := s.n1.State().Replication.At(s.component).Failure; got != c.want {
 				t.Errorf("%s: the failure is %q", name, got)

@@ -13,59 +13,58 @@ import (
 	"github.com/isonomia-mesh/isonomia/node/api"
 )
 
-// chainWork is one turn of an archiver.
-type chainWork struct {
+// archiveRun holds the state of one archiving run, which adds WAL to a server's chain or takes a new base backup.
+type archiveRun struct {
 	*Manager
 	state     *state.State
 	target    data.Target
 	server    engine.ChainSource
 	cut       engine.Cut
-	head      state.Snapshot // of the open chain; no ID: there is none
-	gap       time.Time      // where a chain ends that cannot be continued
-	unreached state.Archive  // that chain, if no node that is up has it
-	stranded  bool           // adding WAL has failed for long, and no base backup has just failed
+	head      state.Snapshot // newest snapshot of the chain being extended; its ID is empty if there is no such chain
+	gap       time.Time      // end time of a chain that cannot be continued because WAL is missing
+	unreached state.Archive  // the chain that cannot be continued, if no running node stores it
+	stranded  bool           // adding WAL has been failing for a long time, and a base backup may be tried now
 }
 
-// extent is how much a turn does.
-type extent int
+type archiveMode int
 
 const (
-	withinSegment extent = iota // the present segment goes on, so the replicas are not sent its rest
-	wholeSegment
-	withBase
+	archivePartialSegment archiveMode = iota // do not switch the WAL segment, which would send its unused rest to the replicas
+	archiveWholeSegment
+	archiveWithBaseBackup
 )
 
-// addToChain adds the newest WAL to the server's chain. It then begins a new one, if it must or is told to.
-func (m *Manager) addToChain(ctx context.Context, ar *archiver, r state.Instance, how extent, label func(*state.Snapshot)) (state.Snapshot, error) {
-	w, base := &chainWork{Manager: m, stranded: plan.ChainStranded(ar.wal.since, time.Now()) && time.Now().After(ar.base.retry)}, how == withBase
-	err := w.open(ctx, r, how)
+// addToChain adds the newest WAL to the server's chain. It then takes a new base backup if no chain can be continued, or if the mode asks for it.
+func (m *Manager) addToChain(ctx context.Context, ar *archiver, r state.Instance, how archiveMode, label func(*state.Snapshot)) (state.Snapshot, error) {
+	w, base := &archiveRun{Manager: m, stranded: plan.ChainStranded(ar.wal.since, time.Now()) && time.Now().After(ar.base.retry)}, how == archiveWithBaseBackup
+	err := w.connectAndMarkWALEnd(ctx, r, how)
 	if err == nil && base {
-		err = w.extend(ctx, nil)
+		err = w.extendChain(ctx, nil)
 	} else if err == nil {
-		err = w.extend(ctx, label)
+		err = w.extendChain(ctx, label)
 	}
 	if err == nil && (base || w.head.ID == "") {
-		err = w.begin(ctx, label)
-		if ar.base.note(err, baseRetry); w.head.ID != "" && err != nil { // the old chain goes on
-			ar.wal.note(nil, 0)
+		err = w.startNewChain(ctx, label)
+		if ar.base.recordResult(err, maxBaseBackupBackoff); w.head.ID != "" && err != nil { // only the base backup failed; the old chain is still being extended
+			ar.wal.recordResult(nil, 0)
 			return w.head, err
 		}
 	}
-	if ar.wal.note(err, plan.ArchiveEvery); err == nil {
-		ar.cut, ar.looked, ar.members = w.cut, time.Now(), lastJoined(w.state, r.CustodyKey())
+	if ar.wal.recordResult(err, plan.ArchiveEvery); err == nil {
+		ar.cut, ar.lastChecked, ar.replicaSyncIndex = w.cut, time.Now(), lastReplicaSyncIndex(w.state, r.CustodyKey())
 	}
 	return w.head, err
 }
 
-func (w *chainWork) open(ctx context.Context, r state.Instance, how extent) error {
+func (w *archiveRun) connectAndMarkWALEnd(ctx context.Context, r state.Instance, how archiveMode) error {
 	if err := w.connect(ctx, r); err != nil {
 		return err
 	}
-	return w.mark(ctx, how)
+	return w.markWALEnd(ctx, how)
 }
 
-func (w *chainWork) connect(ctx context.Context, r state.Instance) (err error) {
-	if w.state, err = w.cfg.Cluster.Read(ctx); err != nil { // without a quorum nothing could be recorded
+func (w *archiveRun) connect(ctx context.Context, r state.Instance) (err error) {
+	if w.state, err = w.cfg.Cluster.Read(ctx); err != nil { // without a quorum, the snapshot could not be recorded
 		return err
 	}
 	if w.target, err = w.cfg.Target(w.state, r); err != nil {
@@ -79,10 +78,10 @@ func (w *chainWork) connect(ctx context.Context, r state.Instance) (err error) {
 	return err
 }
 
-// mark cuts the WAL, and finds the chain that it continues.
-func (w *chainWork) mark(ctx context.Context, how extent) (err error) {
+// markWALEnd marks the current end of the server's WAL, and finds the chain to which the WAL up to there can be added.
+func (w *archiveRun) markWALEnd(ctx context.Context, how archiveMode) (err error) {
 	cut := w.server.Cut
-	if how == withinSegment {
+	if how == archivePartialSegment {
 		cut = w.server.CutWithin
 	}
 	w.cut, err = cut(ctx)
@@ -90,13 +89,13 @@ func (w *chainWork) mark(ctx context.Context, how extent) (err error) {
 	return err
 }
 
-// extend brings the open chain up to the cut, or closes it with a gap.
-func (w *chainWork) extend(ctx context.Context, label func(*state.Snapshot)) error {
+// extendChain adds the WAL up to the marked end to the open chain. If WAL is missing, it notes the gap and gives up that chain.
+func (w *archiveRun) extendChain(ctx context.Context, label func(*state.Snapshot)) error {
 	if w.head.ID == "" {
 		return nil
 	}
 	next, err := w.cfg.Store.Extend(ctx, w.cfg.Cluster.State(), w.server, w.head, w.cut)
-	if w.stranded && errors.As(err, new(data.RemoteError)) { // it stays open if no new one finds room
+	if w.stranded && errors.As(err, new(data.RemoteError)) { // the old chain stays open if there is no room for a new base backup
 		w.head, w.gap = state.Snapshot{}, w.head.Archive.Until
 		return nil
 	}
@@ -111,24 +110,24 @@ func (w *chainWork) extend(ctx context.Context, label func(*state.Snapshot)) err
 	if err != nil {
 		return fmt.Errorf("add WAL to snapshot %d: %w", w.head.Generation, err)
 	}
-	return w.record(ctx, next, label)
+	return w.recordSnapshot(ctx, next, label)
 }
 
-// begin takes a base backup. The chain before it gets the WAL of the meantime, so that no time is left out.
-func (w *chainWork) begin(ctx context.Context, label func(*state.Snapshot)) error {
+// startNewChain takes a base backup. The previous chain gets the WAL written during the backup, so that every point in time stays recoverable.
+func (w *archiveRun) startNewChain(ctx context.Context, label func(*state.Snapshot)) error {
 	snap, end, err := w.cfg.Store.BaseBackupAcrossGap(ctx, w.state, w.target, w.server, w.cut, w.unreached)
 	if err != nil {
 		return fmt.Errorf("base backup: %w", err)
 	}
 	w.cut = end
-	if err := w.extend(ctx, nil); err != nil {
+	if err := w.extendChain(ctx, nil); err != nil {
 		return err
 	}
 	snap.Archive.GapSince = w.gap
-	return w.record(ctx, snap, label)
+	return w.recordSnapshot(ctx, snap, label)
 }
 
-func (w *chainWork) record(ctx context.Context, snap state.Snapshot, label func(*state.Snapshot)) error {
+func (w *archiveRun) recordSnapshot(ctx context.Context, snap state.Snapshot, label func(*state.Snapshot)) error {
 	if snap.Why, snap.Archive.Routine = WhyRoutine, label == nil; label != nil {
 		label(&snap)
 	}

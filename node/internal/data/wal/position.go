@@ -9,21 +9,21 @@ import (
 	"github.com/isonomia-mesh/isonomia/model/state"
 )
 
-// Position is a snapshot of a chain in steps, so that it can end at the moment at which other stores are paused.
+// Position takes a WAL snapshot in separate steps, so that it can end exactly when the other services of a snapshot group are paused.
 type Position struct {
-	work     *chainWork
+	work     *archiveRun
 	archiver *archiver
 }
 
-// Reserve waits until the archive of a running server is idle. It fails if there is no sound chain to continue.
+// Reserve waits until a running server's archiver is idle, and locks it. It fails if there is no undamaged chain to continue.
 func (m *Manager) Reserve(ctx context.Context, r state.Instance) (_ *Position, ok bool) {
-	p := &Position{work: &chainWork{Manager: m}, archiver: m.archiverOf(r.CustodyKey())}
+	p := &Position{work: &archiveRun{Manager: m}, archiver: m.archiverOf(r.CustodyKey())}
 	select {
-	case p.archiver.turn <- struct{}{}:
+	case p.archiver.busy <- struct{}{}:
 	case <-ctx.Done():
 		return nil, false
 	}
-	if p.work.connect(ctx, r) == nil { // the archiver reports what is wrong
+	if p.work.connect(ctx, r) == nil { // on an error, the regular archiving run reports the cause
 		newest, _ := p.work.state.NewestSnapshot(r.CustodyKey(), nil)
 		ok = newest.IsChain() && !plan.ChainVerdict(p.work.state, newest).Bad()
 	}
@@ -33,12 +33,12 @@ func (m *Manager) Reserve(ctx context.Context, r state.Instance) (_ *Position, o
 	return p, ok
 }
 
-// Release lets the archive go on.
-func (p *Position) Release() { <-p.archiver.turn }
+// Release unlocks the archiver, so that regular archiving continues.
+func (p *Position) Release() { <-p.archiver.busy }
 
 // Mark notes where the server's WAL ends now.
 func (p *Position) Mark(ctx context.Context) error {
-	if err := p.work.mark(ctx, withinSegment); err != nil {
+	if err := p.work.markWALEnd(ctx, archivePartialSegment); err != nil {
 		return err
 	}
 	return p.checkChain()
@@ -46,14 +46,14 @@ func (p *Position) Mark(ctx context.Context) error {
 
 // Record adds the WAL up to the mark to the chain.
 func (p *Position) Record(ctx context.Context, label func(*state.Snapshot)) (state.Snapshot, error) {
-	if err := p.work.extend(ctx, label); err != nil {
+	if err := p.work.extendChain(ctx, label); err != nil {
 		return state.Snapshot{}, err
 	}
 	if err := p.checkChain(); err != nil {
 		return state.Snapshot{}, err
 	}
 	p.archiver.cut = p.work.cut
-	p.archiver.looked = time.Now()
+	p.archiver.lastChecked = time.Now()
 	return p.work.head, nil
 }
 

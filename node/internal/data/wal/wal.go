@@ -1,5 +1,6 @@
-// Package wal archives the servers on a node. The snapshots of a running server are chains: a base backup and all WAL since.
-// Taking one does not reserve the instance, so a base backup does not hold up a repair or a switchover: it fails, and is repeated.
+// Package wal archives the write-ahead log (WAL) of the database servers on a node. A snapshot of a running server is a chain: a base backup and all
+// WAL written since. Taking a snapshot does not reserve the instance, so a base backup never delays a repair or a switchover; the backup fails
+// instead, and is repeated.
 package wal
 
 import (
@@ -20,71 +21,71 @@ import (
 	"github.com/isonomia-mesh/isonomia/node/agent/data"
 )
 
-// WhyRoutine is the reason for a snapshot that only brings a chain up to date, so that the next one supersedes it.
+// WhyRoutine is the reason recorded for a snapshot that only adds recent WAL to a chain. The next snapshot replaces such a snapshot.
 const WhyRoutine = "archive"
 
 const (
-	turnEvery = 5 * time.Second
-	// spoolBatch is how many segments may wait for the next turn.
-	spoolBatch = 16
-	// baseRetry bounds the pause after failed base backups.
-	baseRetry = 5 * time.Minute
+	archiveCheckInterval = 5 * time.Second
+	// maxSpooledSegments is the number of waiting WAL segments at which archiving starts ahead of its schedule.
+	maxSpooledSegments = 16
+	// maxBaseBackupBackoff is the longest pause before a failed base backup is retried.
+	maxBaseBackupBackoff = 5 * time.Minute
 )
 
 // Cluster is this node's copy of State.
 type Cluster interface {
 	State() *state.State
 	Watch() (changed <-chan struct{}, stop func())
-	Read(context.Context) (*state.State, error) // State as new as the leader's
+	Read(context.Context) (*state.State, error) // returns a State that is as new as the leader's
 }
 
-// Config is what a Manager needs.
+// Config holds the dependencies of a Manager.
 type Config struct {
 	Node    string // this node's id
 	Cluster Cluster
-	Modules map[string]activate.Archiver // by type, which is the container in a server's custody key
+	Modules map[string]activate.Archiver // by service type, which is also the container part of a server's custody key
 	Store   *data.Store
 	Log     *slog.Logger
 
 	Emit     func(kind string, r state.InstanceSpec, format string, args ...any)
 	StateDir func(component string) string
 	Target   func(*state.State, state.Instance) (data.Target, error)
-	// Record adds a snapshot to the catalogue. It fails unless the instance is still active.
+	// Record adds a snapshot to the cluster's list of snapshots. It fails unless the instance is still active.
 	Record func(context.Context, state.InstanceSpec, state.Snapshot) (state.Snapshot, error)
 }
 
-// Manager keeps the archives of the servers on this node.
+// Manager archives the WAL of the database servers on this node.
 type Manager struct {
 	cfg       Config
 	archivers sync.Map // *archiver by custody key
 }
 
-// New returns a Manager that does nothing by itself before Run.
+// New returns a Manager. Automatic archiving starts only with Run.
 func New(cfg Config) *Manager { return &Manager{cfg: cfg} }
 
-// archiver is what this node knows of the archive of one server.
+// archiver tracks the progress and failures of archiving one database server's WAL.
 type archiver struct {
-	turn    chan struct{} // capacity 1: a snapshot is being taken and recorded; guards the times and the cut
-	cut     engine.Cut    // the last one that is in the catalogue
-	looked  time.Time     // when the server was last asked for writes
-	members uint64        // lastJoined at the last cut
-	wal     archiveFailure
-	base    archiveFailure
+	busy             chan struct{} // capacity 1: held while a snapshot is taken and recorded; guards the fields below
+	cut              engine.Cut    // the WAL position up to which a snapshot was last recorded
+	lastChecked      time.Time     // when the server was last checked for new writes
+	replicaSyncIndex uint64        // the result of lastReplicaSyncIndex when WAL was last archived
+	wal              archiveFailure
+	base             archiveFailure
 }
 
-// archiveFailure is a run of failures.
+// archiveFailure tracks consecutive archiving failures, and when to retry.
 type archiveFailure struct {
-	why          atomic.Pointer[string] // from the second on: a restart of the server explains one
+	why          atomic.Pointer[string] // set from the second failure on, because a server restart can cause a single failure
 	since, retry time.Time
 }
 
-func (f *archiveFailure) note(err error, longestPause time.Duration) {
+func (f *archiveFailure) recordResult(err error, longestPause time.Duration) {
 	switch now := time.Now(); {
 	case err == nil:
 		f.since, f.retry = time.Time{}, time.Time{}
 		f.why.Store(nil)
 	case f.since.IsZero():
-		f.since, f.retry = now, now.Add(turnEvery)
+		f.since, f.retry = now, now.Add(archiveCheckInterval)
 	default:
 		f.retry = now.Add(min(now.Sub(f.since), longestPause))
 		f.why.Store(new(state.BriefReason(err.Error())))
@@ -92,11 +93,11 @@ func (f *archiveFailure) note(err error, longestPause time.Duration) {
 }
 
 func (m *Manager) archiverOf(component string) *archiver {
-	ar, _ := m.archivers.LoadOrStore(component, &archiver{turn: make(chan struct{}, 1)})
+	ar, _ := m.archivers.LoadOrStore(component, &archiver{busy: make(chan struct{}, 1)})
 	return ar.(*archiver)
 }
 
-// Run adds to the chains of this node's primaries, and prunes the spools of those and of its replicas.
+// Run archives the WAL of this node's primaries, and deletes archived segments from the spool directories of its primaries and replicas.
 func (m *Manager) Run(ctx context.Context) {
 	changed, stop := m.cfg.Cluster.Watch()
 	defer stop()
@@ -108,13 +109,13 @@ func (m *Manager) Run(ctx context.Context) {
 			if _, replica := all.Replica(m.cfg.Node); !replica && all.Primary != m.cfg.Node || state.IsMirror(component) {
 				continue
 			}
-			again = time.After(turnEvery)
+			again = time.After(archiveCheckInterval)
 			ar := m.archiverOf(component)
 			select {
-			case ar.turn <- struct{}{}:
+			case ar.busy <- struct{}{}:
 				working.Go(func() {
-					defer func() { <-ar.turn }()
-					m.archiveDue(ctx, ar, component)
+					defer func() { <-ar.busy }()
+					m.archiveIfDue(ctx, ar, component)
 				})
 			default:
 			}
@@ -128,8 +129,8 @@ func (m *Manager) Run(ctx context.Context) {
 	}
 }
 
-// archiveDue does what is due for one server.
-func (m *Manager) archiveDue(ctx context.Context, ar *archiver, component string) {
+// archiveIfDue prunes one server's WAL spool directory, and archives its WAL or takes a base backup if either is due.
+func (m *Manager) archiveIfDue(ctx context.Context, ar *archiver, component string) {
 	system, service, container := state.SplitCustodyKey(component)
 	module, archives := m.cfg.Modules[container]
 	if !archives {
@@ -142,28 +143,28 @@ func (m *Manager) archiveDue(ctx context.Context, ar *archiver, component string
 	}
 	r, active := reconcile.ActiveOn(s, m.cfg.Node, system, service, container)
 	if !active || s.Custody.At(component).Node != m.cfg.Node || !l.Runs() {
-		ar.wal.note(nil, 0)
-		ar.base.note(nil, 0)
+		ar.wal.recordResult(nil, 0)
+		ar.base.recordResult(nil, 0)
 		return
 	}
-	lineage, _ := l.Lineage() // the cut reports it
+	lineage, _ := l.Lineage() // an error here recurs and is reported in addToChain
 	head, open := plan.OpenChain(s, component, lineage)
 	base := (!open || plan.BaseBackupDue(s, head, now) && !r.Obsolete) && now.After(ar.base.retry)
-	joined := ar.members < lastJoined(s, component) // a new replica lacks the WAL from before its clone
-	// A drill needs a time at which the databases ran.
-	due := spooled >= spoolBatch || !ar.wal.since.IsZero() || plan.StartedSince(s, r, head.Archive.Until, now) || plan.LacksDatabase(s, head)
-	if !due && now.Sub(ar.looked) >= plan.ArchiveEvery {
-		activity, _ := l.Activity(ctx) // likewise
-		ar.looked, due = now, spooled > 0 || activity != ar.cut.Activity
+	joined := ar.replicaSyncIndex < lastReplicaSyncIndex(s, component) // a new replica lacks the WAL from before it was cloned
+	// Archive soon after a database starts, because a restore drill needs a recoverable time at which the database was running.
+	due := spooled >= maxSpooledSegments || !ar.wal.since.IsZero() || plan.StartedSince(s, r, head.Archive.Until, now) || plan.LacksDatabase(s, head)
+	if !due && now.Sub(ar.lastChecked) >= plan.ArchiveEvery {
+		activity, _ := l.Activity(ctx) // an error here also recurs in addToChain
+		ar.lastChecked, due = now, spooled > 0 || activity != ar.cut.Activity
 	}
-	calm := now.Sub(r.At).Abs() >= turnEvery && now.Sub(ar.cut.At).Abs() >= turnEvery // a cut delays commits, of which a switchover leaves many
+	calm := now.Sub(r.At).Abs() >= archiveCheckInterval && now.Sub(ar.cut.At).Abs() >= archiveCheckInterval // archiving delays commits, and many are waiting just after a switchover
 	extend := open && (joined || due && calm)
 	if now.After(ar.wal.retry) && (base || extend) {
-		how := withinSegment
+		how := archivePartialSegment
 		if base {
-			how = withBase
+			how = archiveWithBaseBackup
 		} else if joined {
-			how = wholeSegment
+			how = archiveWholeSegment
 		}
 		if _, err := m.addToChain(ctx, ar, r, how, nil); err != nil && ctx.Err() == nil {
 			m.cfg.Log.Warn("archiving a database's WAL failed", "service", service, "err", err)
@@ -171,8 +172,8 @@ func (m *Manager) archiveDue(ctx context.Context, ar *archiver, component string
 	}
 }
 
-// lastJoined returns the log index at which a replica last came into sync.
-func lastJoined(s *state.State, component string) (index uint64) {
+// lastReplicaSyncIndex returns the Raft log index at which a replica of the server last came into sync.
+func lastReplicaSyncIndex(s *state.State, component string) (index uint64) {
 	for _, replica := range s.Replication.At(component).Replicas {
 		if replica.Status == state.Sync {
 			index = max(index, replica.Revision)
@@ -181,24 +182,24 @@ func lastJoined(s *state.State, component string) (index uint64) {
 	return index
 }
 
-// Snapshot takes a snapshot of a running server now. label says who asked for it; without one the next supersedes it.
+// Snapshot takes a snapshot of a running server now. label records who asked for it; if label is nil, the next snapshot replaces this one.
 func (m *Manager) Snapshot(ctx context.Context, r state.Instance, label func(*state.Snapshot)) (state.Snapshot, error) {
 	ar := m.archiverOf(r.CustodyKey())
 	select {
-	case ar.turn <- struct{}{}:
+	case ar.busy <- struct{}{}:
 	case <-ctx.Done():
 		return state.Snapshot{}, context.Cause(ctx)
 	}
-	defer func() { <-ar.turn }()
+	defer func() { <-ar.busy }()
 	s := m.cfg.Cluster.State()
 	newest, _ := s.NewestSnapshot(r.CustodyKey(), nil)
 	if label != nil && plan.ChainVerdict(s, newest).Bad() {
-		return m.addToChain(ctx, ar, r, withBase, label)
+		return m.addToChain(ctx, ar, r, archiveWithBaseBackup, label)
 	}
-	return m.addToChain(ctx, ar, r, wholeSegment, label)
+	return m.addToChain(ctx, ar, r, archiveWholeSegment, label)
 }
 
-// Failures returns why archives are stuck, by custody key.
+// Failures returns the error of each server whose archiving keeps failing, by the server's custody key.
 func (m *Manager) Failures() map[string]string {
 	all := map[string]string{}
 	for component, known := range m.archivers.Range {

@@ -1,9 +1,8 @@
-// Package alerts tells receivers of the cluster's problems. health.Alerting decides, package notify delivers, and this
-// package has the loop between them.
+// Package alerts notifies alert receivers of the cluster's problems. health.Alerting makes the decisions, package notify delivers the messages, and
+// this package runs the loop between them.
 //
-// The leader writes to the log what each receiver is owed, sends it, and then writes that it has arrived. So a crash
-// repeats a message and never loses one. Without a log, raft servers do the same for the one alert no_quorum with a
-// file each: see outage.go.
+// The leader records in State which alerts each receiver is due, sends them, and then records the delivery. So a crash may repeat a message, but
+// never loses one. Without a quorum, the raft servers do the same for the single alert no_quorum, each in a local file: see outage.go.
 package alerts
 
 import (
@@ -23,66 +22,66 @@ import (
 )
 
 const (
-	checkPerNode = 50 * time.Millisecond // a large cluster is checked less often: 20 nodes a second at most
-	perCommand   = 128                   // alerts, so that an entry of the log is never too large
+	checkIntervalPerNode = 50 * time.Millisecond // a large cluster is checked less often: at most 20 nodes per second
+	maxAlertsPerCommand  = 128                   // keeps a Raft log entry from becoming too large
 
-	// Bounds of the wait for the answers of nodes on a LAN.
-	leastPatience = 500 * time.Millisecond
-	mostPatience  = 5 * time.Second
+	// Bounds of the timeout for the nodes' answers to a check, sized for a LAN.
+	minObserveTimeout = 500 * time.Millisecond
+	maxObserveTimeout = 5 * time.Second
 )
 
-// Replica is this node's view of the log.
+// Replica is this node's copy of the replicated cluster State.
 type Replica interface {
 	Watch() (changed <-chan struct{}, stop func())
 	Leader() string
 	Read(context.Context) (*state.State, error)
 }
 
-// Config is what an Alerter needs.
+// Config holds the settings and dependencies of an Alerter.
 type Config struct {
-	Node      string // id
-	File      string // for the alert that is kept without a log
+	Node      string // this node's id
+	File      string // path of the file that stores the no_quorum alert while the Raft log cannot be written
 	AllowRoot bool
 	Log       *slog.Logger
 	Replica   Replica
-	Known     func() *state.State // the newest committed State, also after a boot without a quorum
+	Known     func() *state.State // returns the newest committed State, even after a boot without a quorum
 	Propose   func(context.Context, state.Command) error
-	Keys      func(state.Cluster) ([][]byte, error) // of managers
-	// Observe asks the nodes about all systems. ObserveCluster asks nobody.
+	Keys      func(state.Cluster) ([][]byte, error) // returns the managers' encryption keys
+	// Observe asks all nodes about the health of all systems. ObserveCluster uses only what this node knows.
 	Observe        func(ctx context.Context, s *state.State, patience time.Duration) health.Observations
 	ObserveCluster func(*state.State) health.Observations
 	AskOutage      func(ctx context.Context, node string) (Outage, error)
-	// Emit adds an event of this node, and Emitted returns those that it has.
+	// Emit adds an event to this node's event log, and Emitted returns the events in that log.
 	Emit    func(api.Event)
 	Emitted func() []api.Event
 }
 
-// Alerter sends the alerts of one node.
+// Alerter runs on every node, and sends the alerts for which that node is responsible.
 type Alerter struct {
 	cfg    Config
-	outage atomic.Pointer[state.Alert] // what Config.File has; nil if nothing
+	outage atomic.Pointer[state.Alert] // the content of Config.File; nil if there is no outage
 
-	// The rest belongs to Run.
-	leading    time.Time // since when this node's checks as the leader have succeeded
-	lost       time.Time // since when its checks have found no log
-	lastFine   time.Time // of the last check that found one
-	lines      map[string]*line
-	open       health.OpenProblems // that have an event of their beginning on this node
-	chronicled time.Time           // when those were last brought up to date
-	leaderless bool                // at that time
-	senders    sync.WaitGroup
-	finished   chan struct{} // capacity 1: an attempt has ended
+	// Only Run uses the fields below.
+	leadingSince  time.Time // since when this node has been checking successfully as the leader
+	logLostAt     time.Time // since when checks have found the Raft log unavailable
+	logLastSeenAt time.Time // time of the last check that found the Raft log available
+	receivers     map[string]*receiverState
+	open          health.OpenProblems // problems whose beginning this node has logged as an event
+	openUpdatedAt time.Time           // when open was last updated
+	leaderless    bool                // there was no leader when open was last updated
+	senders       sync.WaitGroup
+	finished      chan struct{} // signals that a delivery attempt has ended; capacity 1
 }
 
-// New returns an Alerter that sends nothing by itself before Run.
+// New returns an Alerter, which sends no alerts until Run is called.
 func New(cfg Config) *Alerter {
-	a := &Alerter{cfg: cfg, lines: map[string]*line{}, finished: make(chan struct{}, 1)}
-	a.loadOutage()
-	a.resumeChronicle()
+	a := &Alerter{cfg: cfg, receivers: map[string]*receiverState{}, finished: make(chan struct{}, 1)}
+	a.loadOutageAlert()
+	a.loadOpenProblems()
 	return a
 }
 
-// Run sends alerts until ctx ends. With or without receivers, it makes events of problems.
+// Run sends alerts until ctx ends. Even without receivers, it emits an event when a problem begins or ends.
 func (a *Alerter) Run(ctx context.Context) error {
 	changed, stop := a.cfg.Replica.Watch()
 	defer stop()
@@ -92,83 +91,83 @@ func (a *Alerter) Run(ctx context.Context) error {
 		s := a.cfg.Known()
 		if s.Receivers.Len() == 0 || !a.HasKeys(s) && a.outage.Load() == nil {
 			if s.Cluster.ID != "" {
-				a.keepOutage(nil)
+				a.saveOutageAlert(nil)
 			}
-			checked, a.leading, a.lost = time.Time{}, time.Time{}, time.Time{}
-			wait.Until(ctx, a.chronicleIfDue(ctx, s), changed)
+			checked, a.leadingSince, a.logLostAt = time.Time{}, time.Time{}, time.Time{}
+			wait.Until(ctx, a.emitProblemEventsIfDue(ctx, s), changed)
 			continue
 		}
-		a.settle(ctx)
-		if time.Since(checked) >= interval(s) {
+		a.recordFinishedAttempts(ctx)
+		if time.Since(checked) >= checkInterval(s) {
 			checked = time.Now()
-			a.check(ctx, checked)
-			a.chronicleIfDue(ctx, s)
+			a.checkAlerts(ctx, checked)
+			a.emitProblemEventsIfDue(ctx, s)
 		}
-		wait.Until(ctx, checked.Add(interval(s)), changed, a.finished)
+		wait.Until(ctx, checked.Add(checkInterval(s)), changed, a.finished)
 	}
 	return nil
 }
 
-// HasKeys reports whether this node can decrypt receivers, as raft servers can.
+// HasKeys reports whether this node can decrypt the receivers' secrets. Only raft servers can.
 func (a *Alerter) HasKeys(s *state.State) bool { return s.Cluster.Sealed[a.cfg.Node] != nil }
 
-func interval(s *state.State) time.Duration {
-	return max(health.AlertTiming(s).Check, time.Duration(s.Nodes.Len())*checkPerNode)
+func checkInterval(s *state.State) time.Duration {
+	return max(health.AlertTiming(s).Check, time.Duration(s.Nodes.Len())*checkIntervalPerNode)
 }
 
-func patience(s *state.State) time.Duration {
-	return min(max(interval(s)/3, leastPatience), mostPatience)
+func observeTimeout(s *state.State) time.Duration {
+	return min(max(checkInterval(s)/3, minObserveTimeout), maxObserveTimeout)
 }
 
-func (a *Alerter) check(ctx context.Context, now time.Time) {
-	err := a.checkWithLog(ctx, now)
-	_, refused := errors.AsType[*state.ResultError](err) // the next check begins with the newer State
+func (a *Alerter) checkAlerts(ctx context.Context, now time.Time) {
+	err := a.checkWithQuorum(ctx, now)
+	_, refused := errors.AsType[*state.ResultError](err) // a refused command is no outage; the next check starts from the newer State
 	switch {
 	case ctx.Err() != nil:
 	case err == nil || refused:
-		a.lost, a.lastFine = time.Time{}, now
-	case a.lost.IsZero(): // it may be only an election
-		a.lost, a.leading = now, time.Time{}
+		a.logLostAt, a.logLastSeenAt = time.Time{}, now
+	case a.logLostAt.IsZero(): // wait for a second failure, because this may be only an election
+		a.logLostAt, a.leadingSince = now, time.Time{}
 	default:
-		a.leading = time.Time{}
-		a.checkWithoutLog(ctx, now, err)
+		a.leadingSince = time.Time{}
+		a.checkWithoutQuorum(ctx, now, err)
 	}
 }
 
-func (a *Alerter) checkWithLog(ctx context.Context, now time.Time) error {
+func (a *Alerter) checkWithQuorum(ctx context.Context, now time.Time) error {
 	leader := a.cfg.Replica.Leader()
 	if leader == "" {
 		return peer.ErrNoLeader
 	}
-	if err := a.handOver(ctx, now); err != nil || leader != a.cfg.Node {
-		a.leading = time.Time{}
+	if err := a.moveOutageAlertToState(ctx, now); err != nil || leader != a.cfg.Node {
+		a.leadingSince = time.Time{}
 		return err
 	}
 	s, err := a.cfg.Replica.Read(ctx)
 	if err != nil {
 		return err
 	}
-	seen := a.cfg.Observe(ctx, s, patience(s))
+	seen := a.cfg.Observe(ctx, s, observeTimeout(s))
 	if seen.Leader != a.cfg.Node || a.cfg.Replica.Leader() != a.cfg.Node {
 		return peer.ErrNoLeader
 	}
-	if a.leading.IsZero() {
-		a.leading = now
+	if a.leadingSince.IsZero() {
+		a.leadingSince = now
 	}
-	present := lookAt(s, health.Problems(s, seen))
-	a.chronicle(s, seen, present)
-	al := health.Alerting{State: a.cfg.Known(), Now: now, Watching: a.leading}
-	if err := a.record(ctx, al.Track(present.alerts, health.Hidden(s, seen, present.alerts))); err != nil {
+	present := newCheckResult(s, health.Problems(s, seen))
+	a.emitProblemEvents(s, seen, present)
+	al := health.Alerting{State: a.cfg.Known(), Now: now, Watching: a.leadingSince}
+	if err := a.proposeAlerts(ctx, al.Track(present.alerts, health.Hidden(s, seen, present.alerts))); err != nil {
 		return err
 	}
 	al.State = a.cfg.Known()
-	a.dispatch(ctx, al, present)
+	a.startDueDeliveries(ctx, al, present)
 	return nil
 }
 
-// record writes a change to the log, unless it is empty.
-func (a *Alerter) record(ctx context.Context, change state.RecordAlerts) error {
-	for alerts := range slices.Chunk(change.Set, perCommand) {
+// proposeAlerts commits a change of the alerts to State, in several commands if it is large. An empty change is skipped.
+func (a *Alerter) proposeAlerts(ctx context.Context, change state.RecordAlerts) error {
+	for alerts := range slices.Chunk(change.Set, maxAlertsPerCommand) {
 		change.Set = alerts
 		if err := a.cfg.Propose(ctx, change); err != nil {
 			return err

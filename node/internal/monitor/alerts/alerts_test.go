@@ -87,13 +87,13 @@ func (w *site) propose(_ context.Context, c state.Command) error {
 
 // run lets time pass in which the named servers check, and know that leader.
 func (w *site) run(d time.Duration, leader string, ids ...string) {
-	for end := w.now.Add(d); w.now.Before(end); w.now = w.now.Add(interval(w.s)) {
+	for end := w.now.Add(d); w.now.Before(end); w.now = w.now.Add(checkInterval(w.s)) {
 		for _, id := range ids {
 			n := w.servers[id]
 			n.leader = leader
-			n.check(w.t.Context(), w.now)
+			n.checkAlerts(w.t.Context(), w.now)
 			n.senders.Wait()
-			n.settle(w.t.Context())
+			n.recordFinishedAttempts(w.t.Context())
 		}
 	}
 }

@@ -31,20 +31,20 @@ func TestConsequenceNamesItsCauseToEveryReceiver(t *testing.T) {
 		apply(state.ConfigureAlerts{SetReceiver: &c.receiver})
 		apply(state.ConfigureAlerts{AddSilence: state.Silence{ID: "s", Node: c.silenced, Until: al.Now.Add(time.Hour)}})
 		timing := health.AlertTiming(al.State)
-		after := func(present look, steps ...time.Duration) api.Notification {
+		after := func(present checkResult, steps ...time.Duration) api.Notification {
 			for _, d := range steps {
 				al.Now = al.Now.Add(d)
 				apply(al.Track(present.alerts, func(state.Alert) bool { return false }))
 			}
 			notice, _ := al.Due(c.receiver, time.Time{})
 			apply(al.Delivered(notice, ""))
-			return notification(al.State, notice, present)
+			return buildNotification(al.State, notice, present)
 		}
-		n := after(lookAt(al.State, problems), 0, timing.Delay, timing.Group)
+		n := after(newCheckResult(al.State, problems), 0, timing.Delay, timing.Group)
 		if len(n.Alerts) != c.alerts || n.Alerts[0].Cause == nil || n.Alerts[0].Cause.Message != dead.Message {
 			t.Errorf("%s: %+v", name, n)
 		}
-		n = after(lookAt(al.State, nil), 0, timing.Resolve, timing.Group)
+		n = after(newCheckResult(al.State, nil), 0, timing.Resolve, timing.Group)
 		if len(n.Alerts) != c.alerts || n.Status != api.AlertResolved || n.Alerts[0].Cause != nil {
 			t.Errorf("%s, at the end: %+v", name, n)
 		}
@@ -54,13 +54,13 @@ func TestConsequenceNamesItsCauseToEveryReceiver(t *testing.T) {
 func TestDeadNodeNamesItsSystemOnlyToThoseWhoMaySeeIt(t *testing.T) {
 	t.Parallel()
 	s := &state.State{Cluster: state.Cluster{ID: "c"}}
-	present := lookAt(s, []health.Problem{{Code: health.NodeDown, Node: "n3", Hint: "isonomia restore --take-over", HintSystem: "shop"}})
+	present := newCheckResult(s, []health.Problem{{Code: health.NodeDown, Node: "n3", Hint: "isonomia restore --take-over", HintSystem: "shop"}})
 	fired := present.alerts[0]
 	fired.Fired = modeltest.Epoch
 	fired.Hint = "isonomia doctor" // no take-over was possible when the alert fired
 	for want, systems := range map[string][]string{"isonomia restore --system shop --take-over": nil, "isonomia restore --take-over": {"blog"}} {
 		notice := health.Notice{Receiver: state.Receiver{Systems: systems}, Alerts: []state.Alert{fired}}
-		if got := notification(s, notice, present).Alerts[0].Hint; got != want {
+		if got := buildNotification(s, notice, present).Alerts[0].Hint; got != want {
 			t.Errorf("a receiver for the systems %v gets %q, want %q", systems, got, want)
 		}
 	}

@@ -11,11 +11,11 @@ import (
 	"github.com/isonomia-mesh/isonomia/node/api"
 )
 
-// This file makes events of the beginnings and ends of problems. health.OpenProblems decides.
+// This file emits an event when a problem begins or ends. health.OpenProblems makes the decisions.
 
-// resumeChronicle finds the problems that an earlier agent has left open.
-func (a *Alerter) resumeChronicle() {
-	a.chronicled = time.Now()
+// loadOpenProblems reads from this node's event log which problems were still open when the previous agent stopped.
+func (a *Alerter) loadOpenProblems() {
+	a.openUpdatedAt = time.Now()
 	a.open = health.OpenProblems{}
 	for _, e := range a.cfg.Emitted() {
 		switch e.Kind {
@@ -28,12 +28,12 @@ func (a *Alerter) resumeChronicle() {
 	}
 }
 
-// chronicleIfDue looks at the problems, unless a check for alerts has just done so. It returns when to come again.
-func (a *Alerter) chronicleIfDue(ctx context.Context, s *state.State) time.Time {
-	if due := a.chronicled.Add(interval(s)); time.Now().Before(due) {
+// emitProblemEventsIfDue checks for problems that have begun or ended, unless an alert check has just done so. It returns when it is next due.
+func (a *Alerter) emitProblemEventsIfDue(ctx context.Context, s *state.State) time.Time {
+	if due := a.openUpdatedAt.Add(checkInterval(s)); time.Now().Before(due) {
 		return due
 	}
-	a.chronicled = time.Now()
+	a.openUpdatedAt = time.Now()
 	leader := a.cfg.Replica.Leader()
 	isNoElection := a.leaderless
 	a.leaderless = leader == ""
@@ -42,15 +42,15 @@ func (a *Alerter) chronicleIfDue(ctx context.Context, s *state.State) time.Time 
 	case leader == "" && isNoElection && a.HasKeys(s):
 		seen = a.cfg.ObserveCluster(s)
 	case leader == a.cfg.Node, leader != "" && len(a.open) > 0:
-		seen = a.cfg.Observe(ctx, s, patience(s))
+		seen = a.cfg.Observe(ctx, s, observeTimeout(s))
 	}
 	if hasLooked := seen.Self != ""; hasLooked && seen.Leader == leader && ctx.Err() == nil {
-		a.chronicle(s, seen, lookAt(s, health.Problems(s, seen)))
+		a.emitProblemEvents(s, seen, newCheckResult(s, health.Problems(s, seen)))
 	}
-	return a.chronicled.Add(interval(s))
+	return a.openUpdatedAt.Add(checkInterval(s))
 }
 
-func (a *Alerter) chronicle(s *state.State, seen health.Observations, present look) {
+func (a *Alerter) emitProblemEvents(s *state.State, seen health.Observations, present checkResult) {
 	emit := func(kind string, p state.Alert, message string) {
 		a.cfg.Emit(api.Event{Kind: kind, Code: p.Code, Alert: p.ID, System: p.System, Service: p.Service, Message: message})
 	}
@@ -63,6 +63,6 @@ func (a *Alerter) chronicle(s *state.State, seen health.Observations, present lo
 		emit(api.EventProblem, p, p.Code+": "+p.Message)
 	}
 	a.open = open
-	a.chronicled = time.Now()
+	a.openUpdatedAt = time.Now()
 	a.leaderless = seen.Leader == ""
 }

@@ -19,8 +19,8 @@ func TestEachProblemBeginsAndEnds(t *testing.T) {
 			n := w.servers[id]
 			before := len(n.events)
 			n.leader = leader
-			n.chronicled = time.Time{}
-			n.chronicleIfDue(t.Context(), w.s)
+			n.openUpdatedAt = time.Time{}
+			n.emitProblemEventsIfDue(t.Context(), w.s)
 			for _, e := range n.events[before:] {
 				got = append(got, id+" "+e.Kind+" "+e.Code)
 			}

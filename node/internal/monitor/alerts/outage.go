@@ -18,54 +18,54 @@ import (
 	"github.com/isonomia-mesh/isonomia/node/peer"
 )
 
-// Without a log, each raft server keeps the alert no_quorum in a file, and merges those of the servers that it reaches.
-// The one with the lowest id sends it; the others step in one by one while a receiver has not been told. When there is
-// a leader again they hand the alert over to the log, and it is resolved like any other.
+// While the Raft log cannot be written, each raft server keeps the no_quorum alert in a file, and merges it with those of the servers that it
+// reaches. The server with the lowest id sends the alert; the others step in one by one until every receiver has it. Once there is a leader again,
+// they move the alert into State, where it is resolved like any other.
 
-// Outage is what one raft server tells another that has no leader.
+// Outage is a raft server's answer to another server that has lost the leader.
 type Outage struct {
 	HasLeader bool         `json:"has_leader"`
 	Alert     *state.Alert `json:"alert,omitempty"`
 }
 
-// Outage is the other side of Config.AskOutage.
+// Outage answers another node's Config.AskOutage.
 func (a *Alerter) Outage() Outage {
 	kept := a.outage.Load()
 	return Outage{HasLeader: kept == nil && a.cfg.Replica.Leader() != "", Alert: kept}
 }
 
-func (a *Alerter) checkWithoutLog(ctx context.Context, now time.Time, cause error) {
+func (a *Alerter) checkWithoutQuorum(ctx context.Context, now time.Time, cause error) {
 	s := a.cfg.Known()
 	seen := a.cfg.ObserveCluster(s)
-	present := noQuorum(s, seen, cause)
+	present := noQuorumAlert(s, seen, cause)
 	kept := s.Alerts.At(present.alerts[0].ID)
 	if own := a.outage.Load(); own != nil && own.ID == present.alerts[0].ID {
 		kept = *own
 	}
-	al := health.Alerting{Now: now, Watching: a.lost}
-	for _, other := range a.askServers(ctx, s, seen) {
+	al := health.Alerting{Now: now, Watching: a.logLostAt}
+	for _, other := range a.askOtherServers(ctx, s, seen) {
 		if other.Value.HasLeader {
-			return // this node is cut off, and the leader reports that
+			return // only this node is cut off, and the leader reports that
 		}
 		if other.Node < a.cfg.Node {
-			al.Standby += 2*interval(s) + notify.Timeout
+			al.Standby += 2*checkInterval(s) + notify.Timeout
 		}
-		if theirs := other.Value.Alert; theirs != nil && theirs.Firing() && theirs.Fired.After(a.lastFine) { // else it is of an earlier outage
+		if theirs := other.Value.Alert; theirs != nil && theirs.Firing() && theirs.Fired.After(a.logLastSeenAt) { // an older alert belongs to an earlier outage
 			kept = health.MergeAlerts(kept, *theirs)
 		}
 	}
-	al.State = withOnly(s, kept)
+	al.State = stateWithOnlyAlert(s, kept)
 	for _, changed := range al.Track(present.alerts, func(state.Alert) bool { return true }).Set {
 		kept = changed
 	}
-	a.keepOutage(&kept)
-	if al.State = withOnly(s, kept); kept.Firing() {
-		a.dispatch(ctx, al, present)
+	a.saveOutageAlert(&kept)
+	if al.State = stateWithOnlyAlert(s, kept); kept.Firing() {
+		a.startDueDeliveries(ctx, al, present)
 	}
 }
 
-// noQuorum returns that one alert. A leader that cannot write, as on a full disk, is as good as none.
-func noQuorum(s *state.State, seen health.Observations, cause error) look {
+// noQuorumAlert builds the no_quorum alert. A leader that cannot write the log, as on a full disk, counts as no leader.
+func noQuorumAlert(s *state.State, seen health.Observations, cause error) checkResult {
 	seen.Leader = ""
 	problems := slices.DeleteFunc(health.Problems(s, seen), func(p health.Problem) bool { return p.Code != health.NoQuorum })
 	p := &problems[0]
@@ -76,20 +76,21 @@ func noQuorum(s *state.State, seen health.Observations, cause error) look {
 		p.Message += "; " + sick
 	}
 	p.Message = s.NodeName(seen.Self) + " reports: " + p.Message
-	return lookAt(s, problems)
+	return newCheckResult(s, problems)
 }
 
-// askServers returns the answers of the other raft servers that give one.
-func (a *Alerter) askServers(ctx context.Context, s *state.State, seen health.Observations) []peer.Answer[Outage] {
-	ctx, cancel := context.WithTimeout(ctx, mostPatience)
+// askOtherServers asks the other raft servers about the outage, and returns the answers of those that respond.
+func (a *Alerter) askOtherServers(ctx context.Context, s *state.State, seen health.Observations) []peer.Answer[Outage] {
+	ctx, cancel := context.WithTimeout(ctx, maxObserveTimeout)
 	defer cancel()
 	others := slices.DeleteFunc(slices.Sorted(maps.Keys(s.Cluster.Sealed)), func(id string) bool { return id == a.cfg.Node || seen.Nodes[id].Silent })
 	answers := peer.Each(others, func(id string) (Outage, error) { return a.cfg.AskOutage(ctx, id) })
 	return slices.DeleteFunc(answers, func(answer peer.Answer[Outage]) bool { return answer.Err != nil })
 }
 
-// withOnly returns s without what only a leader keeps up to date, and with one alert unless that is zero.
-func withOnly(s *state.State, alert state.Alert) *state.State {
+// stateWithOnlyAlert returns a copy of s whose only alert is the given one (or none, if it is zero). It also clears the receivers' failures, which
+// only a leader updates.
+func stateWithOnlyAlert(s *state.State, alert state.Alert) *state.State {
 	local := *s
 	local.Alerts = state.Table[state.Alert]{}
 	if alert.ID != "" {
@@ -102,7 +103,7 @@ func withOnly(s *state.State, alert state.Alert) *state.State {
 	return &local
 }
 
-func (a *Alerter) handOver(ctx context.Context, now time.Time) error {
+func (a *Alerter) moveOutageAlertToState(ctx context.Context, now time.Time) error {
 	kept := a.outage.Load()
 	if kept == nil {
 		return nil
@@ -111,14 +112,14 @@ func (a *Alerter) handOver(ctx context.Context, now time.Time) error {
 	if err != nil {
 		return err
 	}
-	if err := a.record(ctx, health.Alerting{State: s, Now: now}.HandOver(*kept)); err != nil {
+	if err := a.proposeAlerts(ctx, health.Alerting{State: s, Now: now}.HandOver(*kept)); err != nil {
 		return err
 	}
-	a.keepOutage(nil)
+	a.saveOutageAlert(nil)
 	return nil
 }
 
-func (a *Alerter) loadOutage() {
+func (a *Alerter) loadOutageAlert() {
 	var kept state.Alert
 	text, err := os.ReadFile(a.cfg.File)
 	if err == nil {
@@ -131,8 +132,8 @@ func (a *Alerter) loadOutage() {
 	}
 }
 
-// keepOutage stores the alert, or with nil forgets it. A broken disk must not keep it from being sent.
-func (a *Alerter) keepOutage(kept *state.Alert) {
+// saveOutageAlert stores the no_quorum alert, or deletes it if kept is nil. A disk error is only logged, so that the alert is still sent.
+func (a *Alerter) saveOutageAlert(kept *state.Alert) {
 	if reflect.DeepEqual(a.outage.Swap(kept), kept) {
 		return
 	}

@@ -19,9 +19,9 @@ import (
 	"github.com/isonomia-mesh/isonomia/node/internal/monitor/notify"
 )
 
-func purpose(receiver string) string { return "isonomia receiver " + receiver }
+func encryptionPurpose(receiver string) string { return "isonomia receiver " + receiver }
 
-// AddReceiver checks, encrypts and stores a receiver. It needs the managers' keys.
+// AddReceiver validates an alert receiver, encrypts its secrets and stores it. It needs the managers' encryption keys.
 func (a *Alerter) AddReceiver(ctx context.Context, req api.ReceiverRequest) (api.ReceiverAdded, error) {
 	added := api.ReceiverAdded{Name: req.Name}
 	r := state.Receiver{Name: req.Name, Kind: state.ReceiverKind(req.Kind), Severity: cmp.Or(req.Severity, api.SeverityWarning), Systems: req.Systems,
@@ -31,9 +31,9 @@ func (a *Alerter) AddReceiver(ctx context.Context, req api.ReceiverRequest) (api
 		req.Endpoint.Secret = added.SigningKey
 	}
 	if err := cmp.Or(checkReceiver(r), notify.Target{Kind: r.Kind, Endpoint: req.Endpoint, AllowRoot: a.cfg.AllowRoot}.Check()); err != nil {
-		return api.ReceiverAdded{}, usage("See isonomia alerts receiver add --help.", "%v", err)
+		return api.ReceiverAdded{}, usageError("See isonomia alerts receiver add --help.", "%v", err)
 	}
-	err := a.configure(ctx, func(s *state.State) (c state.ConfigureAlerts, err error) {
+	err := a.proposeConfiguration(ctx, func(s *state.State) (c state.ConfigureAlerts, err error) {
 		if old, exists := s.Receivers.Get(r.Name); exists && (!req.Replace || old.Kind != r.Kind) {
 			return c, &api.Error{Code: api.CodeConflict, Message: fmt.Sprintf("an alert receiver %s of the kind %s already exists", r.Name, old.Kind),
 				Hint: "Remove it first, or give --replace and the same kind."}
@@ -63,22 +63,22 @@ func (a *Alerter) encrypt(name string, e api.Endpoint) ([]byte, error) {
 	if err != nil {
 		return nil, err
 	}
-	return keyring.New(a.cfg.Known, a.cfg.Keys).Seal(plain, purpose(name))
+	return keyring.New(a.cfg.Known, a.cfg.Keys).Seal(plain, encryptionPurpose(name))
 }
 
 func decrypt(r state.Receiver, keys keyring.Keys) ([]byte, error) {
-	if plain := keys.Open(r.Box, purpose(r.Name)); plain != nil {
+	if plain := keys.Open(r.Box, encryptionPurpose(r.Name)); plain != nil {
 		return plain, nil
 	}
 	return nil, fmt.Errorf("the receiver %s was encrypted with a key that is lost: add it again with --replace", r.Name)
 }
 
-// Recovered returns a receiver from a backup as a new cluster stores it. It is muted, so a fire drill pages nobody and
-// does not call the heartbeat of the original. The keys are those of each cluster's managers.
+// Recovered re-encrypts a backup's alert receiver from oldKeys to ring, for a new cluster. The receiver is muted, so that a trial recovery pages
+// nobody and does not call the original cluster's heartbeat.
 func Recovered(r state.Receiver, oldKeys keyring.Keys, ring keyring.Keyring) (state.Receiver, error) {
 	plain, err := decrypt(r, oldKeys)
 	if err == nil {
-		r.Box, err = ring.Seal(plain, purpose(r.Name))
+		r.Box, err = ring.Seal(plain, encryptionPurpose(r.Name))
 	}
 	r.Muted, r.Failure = true, state.ReceiverFailure{}
 	return r, err
@@ -97,24 +97,25 @@ func (a *Alerter) send(ctx context.Context, s *state.State, r state.Receiver, n 
 	return target.Send(ctx, n)
 }
 
-// ChangeReceiver proposes a change to a receiver that must exist.
+// ChangeReceiver removes, mutes or unmutes an existing alert receiver.
 func (a *Alerter) ChangeReceiver(ctx context.Context, c state.ConfigureAlerts) error {
-	return a.configure(ctx, func(s *state.State) (state.ConfigureAlerts, error) {
-		return c, hasReceiver(s, cmp.Or(c.RemoveReceiver, c.Mute, c.Unmute))
+	return a.proposeConfiguration(ctx, func(s *state.State) (state.ConfigureAlerts, error) {
+		return c, checkReceiverExists(s, cmp.Or(c.RemoveReceiver, c.Mute, c.Unmute))
 	})
 }
 
-func hasReceiver(s *state.State, name string) error {
+func checkReceiverExists(s *state.State, name string) error {
 	if s.Receivers.Has(name) {
 		return nil
 	}
 	return &api.Error{Code: api.CodeNotFound, Message: fmt.Sprintf("there is no alert receiver %.70q", name), Hint: "See isonomia alerts receiver list."}
 }
 
-// Test sends a test message from this node to one receiver, or with "" to all. It needs the managers' keys, and no leader.
+// Test sends a test message from this node to the receiver named only, or to all if only is empty. It needs the managers' encryption keys, but no
+// leader.
 func (a *Alerter) Test(ctx context.Context, only string) ([]api.AlertTest, error) {
 	s := a.cfg.Known()
-	if err := hasReceiver(s, only); only != "" && err != nil {
+	if err := checkReceiverExists(s, only); only != "" && err != nil {
 		return nil, err
 	}
 	if s.Receivers.Len() == 0 {
@@ -135,19 +136,19 @@ func (a *Alerter) Test(ctx context.Context, only string) ([]api.AlertTest, error
 		case only == "" && r.Kind == state.ReceiverHeartbeat:
 			result.Skipped = "a test call to a heartbeat receiver would signal that the cluster is healthy"
 		default:
-			all.Go(func() { result.Error = a.test(ctx, s, r) })
+			all.Go(func() { result.Error = a.sendTestMessage(ctx, s, r) })
 		}
 	}
 	all.Wait()
 	return results, nil
 }
 
-// test returns why a test message failed. A success ends the problem receiver_failing.
-func (a *Alerter) test(ctx context.Context, s *state.State, r state.Receiver) string {
+// sendTestMessage returns why the test message failed, or "". A success clears the problem receiver_failing.
+func (a *Alerter) sendTestMessage(ctx context.Context, s *state.State, r state.Receiver) string {
 	now, id := time.Now(), newID()
 	notice := health.Notice{ID: id, Receiver: r, Alerts: []state.Alert{{ID: id, Code: "test", Severity: r.Severity, Started: now, Fired: now,
 		Message: "this is a test of the receiver " + r.Name + ", sent by " + s.NodeName(a.cfg.Node)}}}
-	n := notification(s, notice, look{})
+	n := buildNotification(s, notice, checkResult{})
 	n.Test = true
 	err := a.send(ctx, s, r, n)
 	if e, ok := errors.AsType[*notify.Error](err); ok && e.Stderr != "" {
@@ -155,7 +156,7 @@ func (a *Alerter) test(ctx context.Context, s *state.State, r state.Receiver) st
 	} else if err != nil {
 		return err.Error()
 	}
-	if err := a.record(ctx, health.Alerting{State: a.cfg.Known(), Now: now}.Delivered(notice, "")); err != nil {
+	if err := a.proposeAlerts(ctx, health.Alerting{State: a.cfg.Known(), Now: now}.Delivered(notice, "")); err != nil {
 		a.cfg.Log.Debug("cannot record the result of a test of an alert receiver", "receiver", r.Name, "err", err)
 	}
 	return ""

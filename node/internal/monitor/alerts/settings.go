@@ -11,17 +11,17 @@ import (
 )
 
 const (
-	shortestPeriod = 100 * time.Millisecond
-	longestSpan    = 365 * 24 * time.Hour
-	maxWhy         = 200 // bytes
+	minInterval    = 100 * time.Millisecond
+	maxDuration    = 365 * 24 * time.Hour
+	maxReasonBytes = 200 // limits the reason given for a silence
 )
 
-func usage(hint, format string, args ...any) error {
+func usageError(hint, format string, args ...any) error {
 	return &api.Error{Code: api.CodeUsage, Message: fmt.Sprintf(format, args...), Hint: hint}
 }
 
-// configure proposes the change that decide makes of the newest State.
-func (a *Alerter) configure(ctx context.Context, decide func(*state.State) (state.ConfigureAlerts, error)) error {
+// proposeConfiguration proposes the change of the alert settings that decide derives from the newest State.
+func (a *Alerter) proposeConfiguration(ctx context.Context, decide func(*state.State) (state.ConfigureAlerts, error)) error {
 	s, err := a.cfg.Replica.Read(ctx)
 	if err != nil {
 		return err
@@ -37,55 +37,55 @@ func (a *Alerter) configure(ctx context.Context, decide func(*state.State) (stat
 	return a.cfg.Propose(ctx, c)
 }
 
-// SetTiming replaces the times of alerts.
+// SetTiming validates and replaces the intervals and delays of alerts.
 func (a *Alerter) SetTiming(ctx context.Context, t api.AlertTiming) (api.AlertTiming, error) {
 	for _, limit := range []struct {
 		name               string
 		value, least, most time.Duration
 	}{
-		{"check", t.Check, shortestPeriod, time.Hour}, {"heartbeat", t.Heartbeat, shortestPeriod, 12 * time.Hour}, {"repeat", t.Repeat, time.Second, longestSpan},
+		{"check", t.Check, minInterval, time.Hour}, {"heartbeat", t.Heartbeat, minInterval, 12 * time.Hour}, {"repeat", t.Repeat, time.Second, maxDuration},
 		{"delay", t.Delay, 0, 24 * time.Hour}, {"group", t.Group, 0, time.Hour}, {"resolve", t.Resolve, 0, 24 * time.Hour}, {"flap", t.Flap, 0, 24 * time.Hour},
 	} {
 		if limit.value < limit.least || limit.value > limit.most {
-			return t, usage("", "%s is %v, and must be from %v to %v", limit.name, limit.value, limit.least, limit.most)
+			return t, usageError("", "%s is %v, and must be from %v to %v", limit.name, limit.value, limit.least, limit.most)
 		}
 	}
-	return t, a.configure(ctx, func(*state.State) (state.ConfigureAlerts, error) {
+	return t, a.proposeConfiguration(ctx, func(*state.State) (state.ConfigureAlerts, error) {
 		return state.ConfigureAlerts{Timing: state.AlertTiming(t)}, nil
 	})
 }
 
-// AddSilence stores a silence in the name of a person.
+// AddSilence stores a silence, which suppresses matching alerts for a time. by names the user who asks for it.
 func (a *Alerter) AddSilence(ctx context.Context, req api.SilenceRequest, by string) (api.Silence, error) {
 	now := time.Now()
 	silence := state.Silence{ID: newID(), Alert: req.Alert, Code: req.Code, System: req.System, Service: req.Service, Node: req.Node,
-		Until: now.Add(req.For), Why: health.PlainText(req.Why, maxWhy), By: by, At: now}
-	return viewSilence(silence), a.configure(ctx, func(s *state.State) (state.ConfigureAlerts, error) {
+		Until: now.Add(req.For), Why: health.PlainText(req.Why, maxReasonBytes), By: by, At: now}
+	return viewSilence(silence), a.proposeConfiguration(ctx, func(s *state.State) (state.ConfigureAlerts, error) {
 		return state.ConfigureAlerts{AddSilence: silence}, checkSilence(s, req)
 	})
 }
 
-// checkSilence refuses names that match nothing: a typing error would otherwise show only when somebody is paged.
+// checkSilence validates a silence. It rejects names that match nothing, because a typo would otherwise show only when somebody is paged.
 func checkSilence(s *state.State, req api.SilenceRequest) error {
 	_, member := s.NodeByName(req.Node)
 	switch {
-	case req.For <= 0 || req.For > longestSpan:
-		return usage("For example: --for 2h", "the duration of a silence must be greater than zero, and at most one year")
+	case req.For <= 0 || req.For > maxDuration:
+		return usageError("For example: --for 2h", "the duration of a silence must be greater than zero, and at most one year")
 	case len(req.Alert) > state.MaxNameLength:
-		return usage("See isonomia alerts.", "%.70q is not the id of an alert", req.Alert)
+		return usageError("See isonomia alerts.", "%.70q is not the id of an alert", req.Alert)
 	case req.Code != "" && !health.Code(req.Code).Valid():
-		return usage("isonomia alerts shows the codes of the current problems, and docs/appendix/PROBLEMS.md lists all codes.", "no problem has the code %.70q", req.Code)
+		return usageError("isonomia alerts shows the codes of the current problems, and docs/appendix/PROBLEMS.md lists all codes.", "no problem has the code %.70q", req.Code)
 	case req.System != "" && !s.Systems.Has(req.System):
-		return usage("See isonomia status --all.", "there is no system %.70q", req.System)
+		return usageError("See isonomia status --all.", "there is no system %.70q", req.System)
 	case req.Service != "" && !hasService(s, req.System, req.Service):
-		return usage("See isonomia status --all.", "there is no service %.70q", req.Service)
+		return usageError("See isonomia status --all.", "there is no service %.70q", req.Service)
 	case req.Node != "" && !member:
-		return usage("See isonomia members.", "there is no node %.70q", req.Node)
+		return usageError("See isonomia members.", "there is no node %.70q", req.Node)
 	}
 	return nil
 }
 
-// hasService also knows services that have no instance at the moment. The system "" stands for all.
+// hasService reports whether a service is deployed, even without running instances. An empty system matches all systems.
 func hasService(s *state.State, system, service string) bool {
 	for _, spec := range s.Specs.Refs("") {
 		if spec.Service == service && (system == "" || spec.System == system) {
@@ -95,9 +95,9 @@ func hasService(s *state.State, system, service string) bool {
 	return false
 }
 
-// EndSilence deletes a silence, if permit has no objection to its system.
+// EndSilence deletes a silence, unless permit returns an error for the silence's system.
 func (a *Alerter) EndSilence(ctx context.Context, id string, permit func(system string) error) error {
-	return a.configure(ctx, func(s *state.State) (state.ConfigureAlerts, error) {
+	return a.proposeConfiguration(ctx, func(s *state.State) (state.ConfigureAlerts, error) {
 		silence, ok := s.Silences.Get(id)
 		if !ok {
 			return state.ConfigureAlerts{}, &api.Error{Code: api.CodeNotFound, Message: fmt.Sprintf("there is no silence %.70q", id), Hint: "See isonomia alerts silence list."}

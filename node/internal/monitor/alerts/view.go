@@ -24,17 +24,18 @@ func viewAlert(s *state.State, a state.Alert) api.Alert {
 	return out
 }
 
-// look is what one check has found. State has the messages from when alerts fired, and no causes.
-type look struct {
-	alerts []state.Alert          // as health.AlertsOf returns them
-	byID   map[string]state.Alert // the same
+// checkResult holds the problems that one check has found. It is needed because State has only the messages from when the alerts fired, and no
+// causes.
+type checkResult struct {
+	alerts []state.Alert          // as returned by health.AlertsOf
+	byID   map[string]state.Alert // the same alerts, by id
 	causes map[string]string      // see health.CausesOf
-	// hintSystems has the HintSystem of each node's problem, by the node's name. State lacks it, because all may read a node's alert.
+	// hintSystems has the HintSystem of each node's problem, by node name. State does not store it, because every user may read a node's alert.
 	hintSystems map[string]string
 }
 
-func lookAt(s *state.State, problems []health.Problem) look {
-	l := look{alerts: health.AlertsOf(s, problems), byID: map[string]state.Alert{}, causes: health.CausesOf(s, problems), hintSystems: map[string]string{}}
+func newCheckResult(s *state.State, problems []health.Problem) checkResult {
+	l := checkResult{alerts: health.AlertsOf(s, problems), byID: map[string]state.Alert{}, causes: health.CausesOf(s, problems), hintSystems: map[string]string{}}
 	for _, p := range problems {
 		if p.HintSystem != "" {
 			l.hintSystems[p.Node] = p.HintSystem
@@ -46,8 +47,8 @@ func lookAt(s *state.State, problems []health.Problem) look {
 	return l
 }
 
-// view is viewAlert for a reader of some systems. It completes the command that brings back the services of a dead node.
-func (l look) view(s *state.State, a state.Alert, visible func(system string) bool) api.Alert {
+// viewFor is viewAlert for a user who may see only some systems. For a dead node, it adds a visible system to the hint's recovery command.
+func (l checkResult) viewFor(s *state.State, a state.Alert, visible func(system string) bool) api.Alert {
 	shown := viewAlert(s, a)
 	if system := l.hintSystems[a.Node]; health.Code(a.Code) == health.NodeDown && system != "" && visible(system) {
 		shown.Hint = view.Hinted(s, system, a.Hint)
@@ -55,8 +56,8 @@ func (l look) view(s *state.State, a state.Alert, visible func(system string) bo
 	return shown
 }
 
-// causeOf returns the cause of an alert; nil if it has none.
-func (l look) causeOf(s *state.State, id string, visible func(system string) bool) *api.Problem {
+// causeOf returns the problem that causes an alert, or nil if there is none.
+func (l checkResult) causeOf(s *state.State, id string, visible func(system string) bool) *api.Problem {
 	cause, ok := l.byID[l.causes[id]]
 	if !ok {
 		return nil
@@ -64,10 +65,10 @@ func (l look) causeOf(s *state.State, id string, visible func(system string) boo
 	if known := s.Alerts.At(cause.ID); known.Firing() {
 		cause.Started = known.Started
 	}
-	return new(l.view(s, cause, visible).Problem)
+	return new(l.viewFor(s, cause, visible).Problem)
 }
 
-func notification(s *state.State, notice health.Notice, present look) api.Notification {
+func buildNotification(s *state.State, notice health.Notice, present checkResult) api.Notification {
 	n := api.Notification{Version: notificationVersion, ID: notice.ID, Cluster: s.Cluster.ID, Receiver: notice.Receiver.Name, Status: api.AlertResolved, Reminder: notice.Reminder}
 	visible := func(system string) bool {
 		return len(notice.Receiver.Systems) == 0 || slices.Contains(notice.Receiver.Systems, system)
@@ -80,7 +81,7 @@ func notification(s *state.State, notice health.Notice, present look) api.Notifi
 			a.Hint = cmp.Or(present.byID[a.ID].Hint, a.Hint)
 			cause = present.causeOf(s, a.ID, visible)
 		}
-		shown := present.view(s, a, visible)
+		shown := present.viewFor(s, a, visible)
 		shown.Cause = cause
 		n.Alerts = append(n.Alerts, shown)
 	}
@@ -92,13 +93,13 @@ func viewSilence(s state.Silence) api.Silence {
 		AlertMatch: api.AlertMatch{Alert: s.Alert, Code: s.Code, System: s.System, Service: s.Service, Node: s.Node}}
 }
 
-// List returns the alerts and settings that concern the cluster or a visible system.
+// List returns the alert settings, and the alerts and silences that concern the cluster or a system that the caller may see.
 func (a *Alerter) List(ctx context.Context, visible func(system string) bool) api.Alerts {
 	s := *a.cfg.Known()
 	if kept := a.outage.Load(); kept != nil {
 		s.Alerts = s.Alerts.Set(kept.ID, *kept)
 	}
-	seen := a.cfg.Observe(ctx, &s, leastPatience)
+	seen := a.cfg.Observe(ctx, &s, minObserveTimeout)
 	al := health.Alerting{State: &s, Now: seen.Now}
 	out := api.Alerts{Receivers: []api.Receiver{}, Silences: []api.Silence{}, Timing: api.AlertTiming(health.AlertTiming(&s))}
 	out.Alerts = slices.DeleteFunc(listAlerts(al, health.Problems(&s, seen), visible), func(a api.Alert) bool { return !visible(a.System) })
@@ -114,30 +115,30 @@ func (a *Alerter) List(ctx context.Context, visible func(system string) bool) ap
 	return out
 }
 
-// listAlerts returns the present problems, and then the alerts whose end somebody has yet to hear of.
+// listAlerts returns the current problems, followed by the ended alerts whose resolution has not reached every receiver.
 func listAlerts(al health.Alerting, problems []health.Problem, visible func(system string) bool) []api.Alert {
 	list, listed := []api.Alert{}, map[string]bool{}
-	present := lookAt(al.State, problems)
+	present := newCheckResult(al.State, problems)
 	for _, p := range present.alerts {
 		if a := al.State.Alerts.At(p.ID); a.Firing() {
 			p.Started, p.Fired, p.Appearances, p.Deliveries = a.Started, a.Fired, a.Appearances, a.Deliveries
 		} else if p.Started.IsZero() && a.Gone.IsZero() {
 			p.Started = a.Came
 		}
-		shown := listedAlert(al, p, present.view(al.State, p, visible))
+		shown := withDeliveryStatus(al, p, present.viewFor(al.State, p, visible))
 		shown.Cause = present.causeOf(al.State, p.ID, visible)
 		list, listed[p.ID] = append(list, shown), true
 	}
 	for id, a := range al.State.Alerts.All() {
 		if !listed[id] && (a.Firing() || len(a.Deliveries) > 0) {
-			list = append(list, listedAlert(al, a, viewAlert(al.State, a)))
+			list = append(list, withDeliveryStatus(al, a, viewAlert(al.State, a)))
 		}
 	}
 	return list
 }
 
-// listedAlert adds the state of an alert's delivery to its view.
-func listedAlert(al health.Alerting, a state.Alert, out api.Alert) api.Alert {
+// withDeliveryStatus adds an alert's silence and delivery status to its API form.
+func withDeliveryStatus(al health.Alerting, a state.Alert, out api.Alert) api.Alert {
 	out.Silence = al.SilenceOf(a)
 	if a.Fired.IsZero() {
 		out.Status = api.AlertPending

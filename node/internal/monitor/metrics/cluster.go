@@ -9,14 +9,14 @@ import (
 	"github.com/isonomia-mesh/isonomia/node/internal/monitor/usage"
 )
 
-// Cluster is what a node knows of the whole cluster.
+// Cluster is the input for the cluster-wide metrics.
 type Cluster struct {
 	State *state.State
 	Seen  health.Observations
 }
 
-// Reporter returns the id of the one node that reports the cluster's metrics: the leader, or else the first manager that
-// is alive. It is "" if there is none.
+// Reporter returns the id of the one node that reports the cluster-wide metrics: the leader, or else the first manager that is alive. It returns ""
+// if there is none.
 func Reporter(s *state.State, leader string, alive func(node string) bool) string {
 	if leader != "" {
 		return leader
@@ -30,15 +30,15 @@ func Reporter(s *state.State, leader string, alive func(node string) bool) strin
 }
 
 func (k *Cluster) collect(c *collector) {
-	c.metric("cluster_info", "Always 1.", "id")(1, k.State.Cluster.ID)
-	up := c.metric("cluster_node_up", "1 if the node is up, 0 if it is down. While the cluster has no leader, 0 means that the node does not respond.", labelNode)
+	c.defineMetric("cluster_info", "Always 1.", "id")(1, k.State.Cluster.ID)
+	up := c.defineMetric("cluster_node_up", "1 if the node is up, 0 if it is down. While the cluster has no leader, 0 means that the node does not respond.", labelNode)
 	for id, n := range k.State.Nodes.All() {
 		switch {
 		case n.Left || n.Removed:
 		case k.Seen.Leader == "":
-			up.flag(!k.Seen.Nodes[id].Silent, n.Name)
+			up.addBool(!k.Seen.Nodes[id].Silent, n.Name)
 		default:
-			up.flag(!n.Down, n.Name)
+			up.addBool(!n.Down, n.Name)
 		}
 	}
 	k.collectProblems(c)
@@ -50,14 +50,14 @@ func (k *Cluster) collect(c *collector) {
 }
 
 func (k *Cluster) collectCertificates(c *collector) {
-	expiry := c.metric("cluster_certificate_expiry_timestamp_seconds", "When the TLS certificate of an ingress host expires.", labelSystem, "host")
+	expiry := c.defineMetric("cluster_certificate_expiry_timestamp_seconds", "When the TLS certificate of an ingress host expires.", labelSystem, "host")
 	for host, need := range plan.CertificateNeeds(k.State) {
-		expiry.time(k.State.Certificates.At(host).Issued.NotAfter, need.System, host)
+		expiry.addTimestamp(k.State.Certificates.At(host).Issued.NotAfter, need.System, host)
 	}
 }
 
 func (k *Cluster) collectProblems(c *collector) {
-	problems := c.metric("cluster_problems", "Number of problems that isonomia status lists now.", "code", "severity", labelSystem, labelService, labelNode)
+	problems := c.defineMetric("cluster_problems", "Number of problems that isonomia status lists now.", "code", "severity", labelSystem, labelService, labelNode)
 	counts := map[[5]string]float64{}
 	for _, p := range health.Problems(k.State, k.Seen) {
 		counts[[...]string{string(p.Code), string(p.Severity), p.System, p.Service, p.Node}]++
@@ -69,9 +69,9 @@ func (k *Cluster) collectProblems(c *collector) {
 
 func (k *Cluster) collectSystems(c *collector) {
 	var (
-		generation = c.metric("cluster_generation", "Number of the system's newest generation (deployed version).", labelSystem)
-		wanted     = c.metric("cluster_instances_wanted", "Number of instances that should be running, including those that no node has capacity for. 0 for a job or a stopped service.", labelSystem, labelService)
-		ready      = c.metric("cluster_instances_ready", "Number of instances that are ready, or are sleeping until a client connects.", labelSystem, labelService)
+		generation = c.defineMetric("cluster_generation", "Number of the system's newest generation (deployed version).", labelSystem)
+		wanted     = c.defineMetric("cluster_instances_wanted", "Number of instances that should be running, including those that no node has capacity for. 0 for a job or a stopped service.", labelSystem, labelService)
+		ready      = c.defineMetric("cluster_instances_ready", "Number of instances that are ready, or are sleeping until a client connects.", labelSystem, labelService)
 	)
 	for system, sys := range k.State.Systems.All() {
 		counts := health.Counts(k.State, k.Seen, system)
@@ -88,31 +88,31 @@ func (k *Cluster) collectSystems(c *collector) {
 func (k *Cluster) collectBackups(c *collector) {
 	var (
 		s        = k.State
-		taken    = c.metric("cluster_last_snapshot_timestamp_seconds", "When the newest snapshot that has not failed verification was taken.", labelSystem, labelService)
-		verified = c.metric("cluster_last_verification_timestamp_seconds", "When a snapshot last passed its test restore.", labelSystem, labelService)
-		offsite  = c.metric("cluster_last_offsite_timestamp_seconds", "When the newest usable snapshot on the remote was taken.", labelSystem, labelService, "remote")
-		drilled  = c.metric("cluster_last_drill_timestamp_seconds", "When a restore drill last passed.", labelSystem, labelService)
-		backedUp = c.metric("cluster_last_backup_timestamp_seconds", "When the backup remote received its newest backup.", "remote")
+		taken    = c.defineMetric("cluster_last_snapshot_timestamp_seconds", "When the newest snapshot that has not failed verification was taken.", labelSystem, labelService)
+		verified = c.defineMetric("cluster_last_verification_timestamp_seconds", "When a snapshot last passed its test restore.", labelSystem, labelService)
+		offsite  = c.defineMetric("cluster_last_offsite_timestamp_seconds", "When the newest usable snapshot on the remote was taken.", labelSystem, labelService, "remote")
+		drilled  = c.defineMetric("cluster_last_drill_timestamp_seconds", "When a restore drill last passed.", labelSystem, labelService)
+		backedUp = c.defineMetric("cluster_last_backup_timestamp_seconds", "When the backup remote received its newest backup.", "remote")
 	)
 	for name, r := range s.Remotes.All() {
-		backedUp.time(r.Last.At, name)
+		backedUp.addTimestamp(r.Last.At, name)
 	}
-	for of, component := range components(s) {
+	for of, component := range managedDataKeys(s) {
 		newest, _ := s.NewestSnapshot(plan.BackedUpIn(s, component), func(x state.Snapshot) bool { return !x.Bad() })
-		taken.time(newest.At, of.System, of.Name)
-		verified.time(lastProven(s.ComponentSnapshots(plan.BackedUpIn(s, component))), of.System, of.Name)
+		taken.addTimestamp(newest.At, of.System, of.Name)
+		verified.addTimestamp(lastVerifiedAt(s.ComponentSnapshots(plan.BackedUpIn(s, component))), of.System, of.Name)
 		drill, _ := s.Drills.At(component).LastPassed()
-		drilled.time(drill.At, of.System, of.Name)
+		drilled.addTimestamp(drill.At, of.System, of.Name)
 		for remote := range s.Remotes.All() {
 			if have, _ := plan.UsableCopy(s, remote, component); !s.Policy(of.System, of.Name).NotOffsite {
-				offsite.time(have.Taken, of.System, of.Name, remote)
+				offsite.addTimestamp(have.Taken, of.System, of.Name, remote)
 			}
 		}
 	}
 }
 
-// components returns the custody keys of the deployed services with managed state.
-func components(s *state.State) map[usage.Service]string {
+// managedDataKeys returns, for each deployed service with managed data, the key under which State records that data (its custody key).
+func managedDataKeys(s *state.State) map[usage.Service]string {
 	keys := map[usage.Service]string{}
 	for _, r := range s.Instances.Refs("") {
 		if r.HasSnapshots() && !r.Obsolete {
@@ -122,7 +122,7 @@ func components(s *state.State) map[usage.Service]string {
 	return keys
 }
 
-func lastProven(snapshots []state.Snapshot) (last time.Time) {
+func lastVerifiedAt(snapshots []state.Snapshot) (last time.Time) {
 	for _, x := range snapshots {
 		if x.Kind().CanBeNewest() && x.Proven.After(last) {
 			last = x.Proven

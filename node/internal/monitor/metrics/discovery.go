@@ -13,10 +13,10 @@ import (
 	"github.com/isonomia-mesh/isonomia/node/api"
 )
 
-// Endpoint is a port at which a service serves its own metrics.
+// Endpoint is a port and URL path at which a service exposes its own metrics.
 type Endpoint struct{ Service, Port, Path string }
 
-// Endpoints returns those that a model names.
+// Endpoints returns the metrics endpoints that a model (deployment description) declares.
 func Endpoints(m *config.Model) (all []Endpoint) {
 	for _, s := range m.Services {
 		for _, p := range s.Ports {
@@ -28,13 +28,14 @@ func Endpoints(m *config.Model) (all []Endpoint) {
 	return all
 }
 
-// Target is an Endpoint of one instance.
+// Target is a Prometheus scrape target: the metrics Endpoint of one instance.
 type Target struct {
 	Endpoint
 	Instance state.Instance
 }
 
-// Targets returns one target for each endpoint, node and index with an active instance. During an update that is the new one.
+// Targets returns one scrape target for each endpoint of each active instance. During an update, the new instance replaces the old one with the same
+// node and index.
 func Targets(s *state.State, system string, endpoints []Endpoint) (all []Target) {
 	for _, e := range endpoints {
 		bySlot := map[string]state.Instance{}
@@ -51,13 +52,13 @@ func Targets(s *state.State, system string, endpoints []Endpoint) (all []Target)
 	return all
 }
 
-// direct reports whether scrapes must go to the process's own port. At the address they would wake the service and
-// keep it awake, or, with siblings or a shared port, might be answered by another instance.
-func (t *Target) direct() bool {
+// needsDirectScrape reports whether scrapes must go to the process's own port. At the service's address, they would keep an on-demand service awake,
+// or might be answered by another instance.
+func (t *Target) needsDirectScrape() bool {
 	return t.Instance.Spec.Floating && (t.Instance.OnDemand != nil || t.Instance.PerNode || t.Instance.Spec.Scopes[t.Port] == state.PortShared)
 }
 
-// Name is the target's label instance, which outlasts updates. It begins with the system and a slash.
+// Name returns the target's "instance" label, which stays the same across updates. It begins with the system's name and a slash.
 func (t *Target) Name(s *state.State) string {
 	return t.Instance.System + "/" + t.Instance.Label() + ":" + t.Port + "@" + s.NodeName(t.Instance.Node)
 }
@@ -66,20 +67,21 @@ func (t *Target) labels(s *state.State) map[string]string {
 	return map[string]string{labelSystem: t.Instance.System, labelService: t.Service, labelNode: s.NodeName(t.Instance.Node), "instance": t.Name(s)}
 }
 
-// Group returns the target at its address. ok is false if only its node's agent can scrape it.
+// Group returns the target in Prometheus's service discovery format, for scraping at the service's address. ok is false if only its node's agent can
+// scrape it.
 func (t *Target) Group(s *state.State) (_ api.TargetGroup, ok bool) {
 	path, query, _ := strings.Cut(t.Path, "?")
 	labels := t.labels(s)
 	labels["__metrics_path__"] = path
-	params, _ := url.ParseQuery(query) // the model's parser has checked it
+	params, _ := url.ParseQuery(query) // cannot fail: the configuration parser has validated the query
 	for name := range params {
 		labels["__param_"+name] = params.Get(name)
 	}
 	address := net.JoinHostPort(s.AnnouncedHost(t.Instance.InstanceSpec), strconv.Itoa(t.Instance.Spec.Ports[t.Port]))
-	return api.TargetGroup{Targets: []string{address}, Labels: labels}, !t.direct() && !t.Instance.Closes(t.Port)
+	return api.TargetGroup{Targets: []string{address}, Labels: labels}, !t.needsDirectScrape() && !t.Instance.Closes(t.Port)
 }
 
-// ThroughAgents returns the targets at the listeners at which their nodes are scraped.
+// ThroughAgents returns service discovery entries that scrape each target through the HTTPS listener at which its node is scraped.
 func ThroughAgents(s *state.State, targets []Target) []api.TargetGroup {
 	nodes, groups := map[string]api.TargetGroup{}, []api.TargetGroup{}
 	for _, g := range NodeTargets(s) {
@@ -96,20 +98,20 @@ func ThroughAgents(s *state.State, targets []Target) []api.TargetGroup {
 	return groups
 }
 
-// NodeTargets returns a target for each member, also for one that is down, so that Prometheus notices it. A node is
-// scraped at its own HTTPS listener, or else through a manager's. All nodes give the same list, whose duplicates Prometheus drops.
+// NodeTargets returns a scrape target for each member, even one that is down, so that Prometheus notices it. A node without its own HTTPS listener is
+// scraped through a manager's. All nodes return the same list, and Prometheus drops the duplicates.
 func NodeTargets(s *state.State) []api.TargetGroup {
 	var through state.Node
 	for _, n := range s.Nodes.All() {
-		if n.Server && !n.Left && !n.Removed && listener(n) != "" && (through.ID == "" || through.Down || through.Away > 0) {
+		if n.Server && !n.Left && !n.Removed && httpsListenerAddress(n) != "" && (through.ID == "" || through.Down || through.Away > 0) {
 			through = n
 		}
 	}
 	groups := []api.TargetGroup{}
 	for _, n := range s.Nodes.All() {
-		g := api.TargetGroup{Targets: []string{listener(n)}, Labels: map[string]string{"instance": n.Name, "__scheme__": "https"}}
+		g := api.TargetGroup{Targets: []string{httpsListenerAddress(n)}, Labels: map[string]string{"instance": n.Name, "__scheme__": "https"}}
 		if g.Targets[0] == "" {
-			g.Targets[0], g.Labels["__param_node"] = listener(through), n.Name
+			g.Targets[0], g.Labels["__param_node"] = httpsListenerAddress(through), n.Name
 		}
 		if !n.Left && !n.Removed && g.Targets[0] != "" {
 			groups = append(groups, g)
@@ -118,5 +120,5 @@ func NodeTargets(s *state.State) []api.TargetGroup {
 	return groups
 }
 
-// listener returns the HOST:PORT of a node's HTTPS listener, or "".
-func listener(n state.Node) string { return n.Attributes[access.AttrHTTPS] }
+// httpsListenerAddress returns the HOST:PORT of a node's HTTPS API listener, or "" if it has none.
+func httpsListenerAddress(n state.Node) string { return n.Attributes[access.AttrHTTPS] }

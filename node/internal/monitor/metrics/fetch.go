@@ -13,11 +13,11 @@ import (
 	"github.com/isonomia-mesh/isonomia/internal/net/handoff"
 )
 
-// Fetch scrapes a target of this node, given the ports of its process. It asks only for the path that the model names,
-// and follows no redirect. dataDir is that of the node.
+// Fetch scrapes an instance on this node. own has the ports of its process, and dataDir is the node's data directory. It requests only the configured
+// path, and follows no redirect.
 func (t *Target) Fetch(ctx context.Context, dataDir string, own map[string]int, limit int64) ([]byte, error) {
 	port := t.Instance.Spec.Ports[t.Port]
-	if t.direct() {
+	if t.needsDirectScrape() {
 		port = own[t.Port]
 	}
 	if port == 0 {

@@ -1,5 +1,5 @@
-// Package metrics turns what a node knows into Prometheus metrics and scrape targets. Everything is computed at the
-// scrape and nothing is kept, so no series outlives its subject.
+// Package metrics turns a node's knowledge into Prometheus metrics and scrape targets. Everything is computed at scrape time and nothing is cached,
+// so a series disappears with the thing that it describes.
 package metrics
 
 import (
@@ -15,8 +15,8 @@ import (
 )
 
 const (
-	prefix        = "isonomia_"
-	clusterPrefix = prefix + "cluster_"
+	metricPrefix  = "isonomia_"
+	clusterPrefix = metricPrefix + "cluster_"
 
 	labelNode    = "node"
 	labelSystem  = "system"
@@ -26,10 +26,10 @@ const (
 // Families are the metrics of one node.
 type Families []*dto.MetricFamily
 
-// Gather makes Families a prometheus.Gatherer.
+// Gather implements prometheus.Gatherer.
 func (f Families) Gather() ([]*dto.MetricFamily, error) { return f, nil }
 
-// Of returns the metrics of this process and its node, and those of the cluster unless that is nil.
+// Of returns the metrics of this process and its node. If cluster is not nil, it adds the cluster-wide metrics.
 func Of(node Node, cluster *Cluster) (Families, error) {
 	c := &collector{}
 	node.collect(c)
@@ -41,8 +41,8 @@ func Of(node Node, cluster *Cluster) (Families, error) {
 	return registry.Gather()
 }
 
-// Shown returns what a caller gets: the series of the systems that it may see, each with the name of the node that
-// made it. Those of the cluster have no such label, and are dropped unless the node is trusted. It changes f.
+// Shown filters f in place to the series of the systems that the caller may see, and adds the label "node" to them. Cluster-wide series get no such
+// label, and are dropped unless the reporting node is trusted.
 func (f Families) Shown(node string, trusted bool, maySee func(system string) bool) Families {
 	hidden := func(l *dto.LabelPair) bool { return l.GetName() == labelSystem && !maySee(l.GetValue()) }
 	origin := &dto.LabelPair{Name: new(labelNode), Value: &node}
@@ -62,7 +62,7 @@ func (f Families) Shown(node string, trusted bool, maySee func(system string) bo
 	return slices.DeleteFunc(f, func(family *dto.MetricFamily) bool { return len(family.Metric) == 0 })
 }
 
-// Encode returns f for another node.
+// Encode serialises f, for sending it to another node.
 func (f Families) Encode() ([]byte, error) {
 	var b bytes.Buffer
 	for _, family := range f {
@@ -88,17 +88,17 @@ func Decode(b []byte) (f Families, err error) {
 
 // collector holds the series of one scrape.
 type collector struct {
-	defined []definition
+	defined []metricDefinition
 	samples []prometheus.Metric
 }
 
-// definition is a row of the table in docs/appendix/METRIC-NAMES.md.
-type definition struct {
+// metricDefinition describes one metric, as a row of the table in docs/appendix/METRIC-NAMES.md.
+type metricDefinition struct {
 	name, help string
 	labels     []string
 }
 
-// Describe sends nothing, which tells the registry that the series vary.
+// Describe sends nothing, which tells the Prometheus registry that the set of series may vary.
 func (*collector) Describe(chan<- *prometheus.Desc) {}
 
 func (c *collector) Collect(out chan<- prometheus.Metric) {
@@ -107,13 +107,13 @@ func (c *collector) Collect(out chan<- prometheus.Metric) {
 	}
 }
 
-// metric adds a series with these values of its labels.
-type metric func(value float64, labels ...string)
+// seriesAdder adds one series of a metric, with the given value and label values.
+type seriesAdder func(value float64, labels ...string)
 
-// metric defines a gauge, or a counter if its name says so.
-func (c *collector) metric(name, help string, labels ...string) metric {
-	c.defined = append(c.defined, definition{prefix + name, help, labels})
-	desc, kind := prometheus.NewDesc(prefix+name, help, labels, nil), prometheus.GaugeValue
+// defineMetric defines a gauge, or a counter if name ends in "_total", and returns the function that adds its series.
+func (c *collector) defineMetric(name, help string, labels ...string) seriesAdder {
+	c.defined = append(c.defined, metricDefinition{metricPrefix + name, help, labels})
+	desc, kind := prometheus.NewDesc(metricPrefix+name, help, labels, nil), prometheus.GaugeValue
 	if strings.HasSuffix(name, "_total") {
 		kind = prometheus.CounterValue
 	}
@@ -126,19 +126,19 @@ func (c *collector) metric(name, help string, labels ...string) metric {
 	}
 }
 
-func (m metric) ifKnown(value *float64, labels ...string) {
+func (m seriesAdder) addIfKnown(value *float64, labels ...string) {
 	if value != nil {
 		m(*value, labels...)
 	}
 }
 
-func (m metric) time(t time.Time, labels ...string) {
+func (m seriesAdder) addTimestamp(t time.Time, labels ...string) {
 	if !t.IsZero() {
 		m(float64(t.Unix()), labels...)
 	}
 }
 
-func (m metric) flag(set bool, labels ...string) {
+func (m seriesAdder) addBool(set bool, labels ...string) {
 	if set {
 		m(1, labels...)
 	} else {

@@ -44,7 +44,7 @@ func TestMetricsAreDocumented(t *testing.T) {
 	}
 	testkit.CheckGenerated(t, root+"docs/appendix/METRIC-NAMES.md", testkit.GeneratedTables, table, *update)
 	examples := read(t, "examples/monitoring/rules.yml") + read(t, "examples/monitoring/grafana.json")
-	for _, name := range regexp.MustCompile(prefix+`\w+`).FindAllString(examples, -1) {
+	for _, name := range regexp.MustCompile(metricPrefix+`\w+`).FindAllString(examples, -1) {
 		if !strings.Contains(table, "`"+name+"`") {
 			t.Errorf("the examples use %s, which does not exist", name)
 		}

@@ -12,7 +12,7 @@ import (
 	"github.com/isonomia-mesh/isonomia/snapshotstore"
 )
 
-// Node is what a node knows of itself.
+// Node is the input for the metrics of one node.
 type Node struct {
 	ID, Version string
 	State       *state.State
@@ -23,27 +23,29 @@ type Node struct {
 	Proxy       proxy.Stats
 }
 
-// Peer is another member, as the mesh knows it.
+// Peer describes this node's connection to another member.
 type Peer struct {
 	Status  mesh.Status
 	Relayed bool
-	Sample  mesh.Sample // zero: there is none
+	Sample  mesh.Sample // zero if there is no measurement
 }
 
 func (n *Node) collect(c *collector) {
-	c.metric("build_info", "Always 1.", "version", "goversion")(1, n.Version, runtime.Version())
+	c.defineMetric("build_info", "Always 1.", "version", "goversion")(1, n.Version, runtime.Version())
 	n.collectServices(c)
 	n.collectMachine(c)
 	n.collectRaft(c)
 	n.collectMesh(c)
 	n.collectProxy(c)
-	c.metric("store_objects", "Number of objects in the node's package and snapshot store.")(float64(n.Store.Objects))
-	c.metric("store_damaged_objects", "Number of stored objects that were found damaged and are not replaced yet.")(float64(n.Store.Damaged))
-	c.metric("store_disk_bytes", "Size of the node's package and snapshot store on disk.")(float64(n.Store.Disk))
+	c.defineMetric("store_objects", "Number of objects in the node's package and snapshot store.")(float64(n.Store.Objects))
+	c.defineMetric("store_damaged_objects", "Number of stored objects that were found damaged and are not replaced yet.")(float64(n.Store.Damaged))
+	c.defineMetric("store_disk_bytes", "Size of the node's package and snapshot store on disk.")(float64(n.Store.Disk))
 }
 
 func (n *Node) collectServices(c *collector) {
-	define := func(name, help string) metric { return c.metric("service_"+name, help, labelSystem, labelService) }
+	define := func(name, help string) seriesAdder {
+		return c.defineMetric("service_"+name, help, labelSystem, labelService)
+	}
 	var (
 		cpu            = define("cpu_seconds_total", "CPU time used by all processes of the service.")
 		reservedCPU    = define("cpu_reserved_cores", "CPU cores reserved in the service's resources block.")
@@ -56,48 +58,48 @@ func (n *Node) collectServices(c *collector) {
 	)
 	for name, r := range usage.Newest(n.State, n.ID) {
 		labels, needs := []string{name.System, name.Name}, usage.ReservedWith(n.State, r)
-		reservedCPU.ifKnown(needs.CPU, labels...)
-		reservedMemory.ifKnown(needs.Memory, labels...)
+		reservedCPU.addIfKnown(needs.CPU, labels...)
+		reservedMemory.addIfKnown(needs.Memory, labels...)
 		if t, ok := n.Usage.Services[name]; ok {
-			cpu.ifKnown(t.CPUSeconds, labels...)
-			memory.ifKnown(t.Memory, labels...)
+			cpu.addIfKnown(t.CPUSeconds, labels...)
+			memory.addIfKnown(t.Memory, labels...)
 			restarts(float64(t.Restarts), labels...)
-			connections.ifKnown(t.Connections, labels...)
-			received.ifKnown(t.Received, labels...)
-			sent.ifKnown(t.Sent, labels...)
+			connections.addIfKnown(t.Connections, labels...)
+			received.addIfKnown(t.Received, labels...)
+			sent.addIfKnown(t.Sent, labels...)
 		}
 	}
 }
 
 func (n *Node) collectMachine(c *collector) {
 	has, reserved := usage.Capacity(n.State.Nodes.At(n.ID)), usage.Reserved(n.State, n.ID)
-	c.metric("node_cpu_seconds_total", "CPU time used by the whole machine.").ifKnown(n.Usage.CPUSeconds)
-	c.metric("node_cpu_reserved_cores", "CPU cores that services have reserved.").ifKnown(reserved.CPU)
-	c.metric("node_cpu_capacity_cores", "CPU cores of the node, from its attribute named cores.").ifKnown(has.CPU)
-	c.metric("node_memory_used_bytes", "Memory in use on the machine: total minus available.").ifKnown(n.Usage.Used.Memory)
-	c.metric("node_memory_reserved_bytes", "Memory that services have reserved.").ifKnown(reserved.Memory)
-	c.metric("node_memory_capacity_bytes", "Memory of the node, from its attribute named memory.").ifKnown(has.Memory)
-	c.metric("node_disk_used_bytes", "Space in use (total minus available) on the file system of the data directory.").ifKnown(n.Usage.Used.Disk)
-	c.metric("node_disk_reserved_bytes", "Disk space that services have reserved.").ifKnown(reserved.Disk)
-	c.metric("node_disk_capacity_bytes", "Disk space of the node, from its attribute named disk.").ifKnown(has.Disk)
-	stalls := c.metric("node_stall_seconds_total", "Time that the node's processes spent waiting for cpu, memory or disk, or lost to the hypervisor (steal).", "resource")
-	stalls.ifKnown(n.Usage.StallSeconds.CPU, "cpu")
-	stalls.ifKnown(n.Usage.StallSeconds.Memory, "memory")
-	stalls.ifKnown(n.Usage.StallSeconds.Disk, "disk")
-	stalls.ifKnown(n.Usage.StallSeconds.Steal, "steal")
+	c.defineMetric("node_cpu_seconds_total", "CPU time used by the whole machine.").addIfKnown(n.Usage.CPUSeconds)
+	c.defineMetric("node_cpu_reserved_cores", "CPU cores that services have reserved.").addIfKnown(reserved.CPU)
+	c.defineMetric("node_cpu_capacity_cores", "CPU cores of the node, from its attribute named cores.").addIfKnown(has.CPU)
+	c.defineMetric("node_memory_used_bytes", "Memory in use on the machine: total minus available.").addIfKnown(n.Usage.Used.Memory)
+	c.defineMetric("node_memory_reserved_bytes", "Memory that services have reserved.").addIfKnown(reserved.Memory)
+	c.defineMetric("node_memory_capacity_bytes", "Memory of the node, from its attribute named memory.").addIfKnown(has.Memory)
+	c.defineMetric("node_disk_used_bytes", "Space in use (total minus available) on the file system of the data directory.").addIfKnown(n.Usage.Used.Disk)
+	c.defineMetric("node_disk_reserved_bytes", "Disk space that services have reserved.").addIfKnown(reserved.Disk)
+	c.defineMetric("node_disk_capacity_bytes", "Disk space of the node, from its attribute named disk.").addIfKnown(has.Disk)
+	stalls := c.defineMetric("node_stall_seconds_total", "Time that the node's processes spent waiting for cpu, memory or disk, or lost to the hypervisor (steal).", "resource")
+	stalls.addIfKnown(n.Usage.StallSeconds.CPU, "cpu")
+	stalls.addIfKnown(n.Usage.StallSeconds.Memory, "memory")
+	stalls.addIfKnown(n.Usage.StallSeconds.Disk, "disk")
+	stalls.addIfKnown(n.Usage.StallSeconds.Steal, "steal")
 }
 
 func (n *Node) collectRaft(c *collector) {
-	c.metric("raft_has_leader", "1 if the node knows the current Raft leader.").flag(n.Raft.Leader != "")
-	c.metric("raft_is_leader", "1 if it leads.").flag(n.Raft.Leading)
-	c.metric("raft_is_voter", "1 if it votes.").flag(n.Raft.Voter)
-	c.metric("raft_applied_index", "Raft log index of the last command that the node has applied.")(float64(n.Raft.StateIndex))
+	c.defineMetric("raft_has_leader", "1 if the node knows the current Raft leader.").addBool(n.Raft.Leader != "")
+	c.defineMetric("raft_is_leader", "1 if it leads.").addBool(n.Raft.Leading)
+	c.defineMetric("raft_is_voter", "1 if it votes.").addBool(n.Raft.Voter)
+	c.defineMetric("raft_applied_index", "Raft log index of the last command that the node has applied.")(float64(n.Raft.StateIndex))
 	var (
-		term      = c.metric("raft_term", "Current Raft term of the server. The term increases with each election.")
-		committed = c.metric("raft_commit_index", "Log index that a raft server knows to be committed.")
-		proposals = c.metric("raft_pending_proposals", "Number of proposals in progress on the Raft server.")
-		contact   = c.metric("raft_last_contact_seconds", "Time since the Raft server last heard from the leader.")
-		write     = c.metric("raft_write_seconds", "Duration of a raft server's last write to its log, or of the write in progress if that is longer.")
+		term      = c.defineMetric("raft_term", "Current Raft term of the server. The term increases with each election.")
+		committed = c.defineMetric("raft_commit_index", "Log index that a raft server knows to be committed.")
+		proposals = c.defineMetric("raft_pending_proposals", "Number of proposals in progress on the Raft server.")
+		contact   = c.defineMetric("raft_last_contact_seconds", "Time since the Raft server last heard from the leader.")
+		write     = c.defineMetric("raft_write_seconds", "Duration of a raft server's last write to its log, or of the write in progress if that is longer.")
 	)
 	if !slices.ContainsFunc(n.Raft.Servers, func(s raftfsm.Server) bool { return s.ID == n.ID }) {
 		return
@@ -113,7 +115,7 @@ func (n *Node) collectRaft(c *collector) {
 	}
 }
 
-// collectMesh has no series for each peer: their number would grow with the square of the cluster.
+// collectMesh aggregates over all peers, because one series per peer would grow with the square of the cluster's size.
 func (n *Node) collectMesh(c *collector) {
 	byStatus, relayed := map[mesh.Status]float64{mesh.StatusAlive: 0, mesh.StatusSuspect: 0, mesh.StatusFailed: 0}, 0.0
 	var trips, offsets []float64
@@ -132,16 +134,16 @@ func (n *Node) collectMesh(c *collector) {
 			offsets = append(offsets, p.Sample.Offset.Abs().Seconds())
 		}
 	}
-	peers := c.metric("mesh_peers", "Number of other nodes, by gossip status: alive, suspect or failed.", "status")
+	peers := c.defineMetric("mesh_peers", "Number of other nodes, by gossip status: alive, suspect or failed.", "status")
 	for status, count := range byStatus {
 		peers(count, string(status))
 	}
-	c.metric("mesh_relayed_peers", "Number of nodes that this node reaches only through another node.")(relayed)
-	c.metric("mesh_max_round_trip_seconds", "Longest round-trip time to another node.").ifKnown(largest(trips))
-	c.metric("mesh_max_clock_offset_seconds", "Largest difference between this node's clock and another node's.").ifKnown(largest(offsets))
+	c.defineMetric("mesh_relayed_peers", "Number of nodes that this node reaches only through another node.")(relayed)
+	c.defineMetric("mesh_max_round_trip_seconds", "Longest round-trip time to another node.").addIfKnown(maxOrNil(trips))
+	c.defineMetric("mesh_max_clock_offset_seconds", "Largest difference between this node's clock and another node's.").addIfKnown(maxOrNil(offsets))
 }
 
-func largest(values []float64) *float64 {
+func maxOrNil(values []float64) *float64 {
 	if len(values) == 0 {
 		return nil
 	}

@@ -8,12 +8,12 @@ import (
 )
 
 func (k *Cluster) collectReplicas(c *collector) {
-	define := func(name, help string) metric {
-		return c.metric("cluster_"+name, help, labelSystem, labelService, labelNode)
+	define := func(name, help string) seriesAdder {
+		return c.defineMetric("cluster_"+name, help, labelSystem, labelService, labelNode)
 	}
 	var (
 		s       = k.State
-		wanted  = c.metric("cluster_replicas_wanted", "Number of replicas configured for a database server or a mirrored disk.", labelSystem, labelService)
+		wanted  = c.defineMetric("cluster_replicas_wanted", "Number of replicas configured for a database server or a mirrored disk.", labelSystem, labelService)
 		primary = define("primary", "1 for the node that runs the primary, 0 for the nodes that run its replicas.")
 		inSync  = define("replica_in_sync", "1 if the replica has every acknowledged write.")
 		bytes   = define("replica_lag_bytes", "Bytes of WAL or of a mirrored disk by which the replica is behind. Absent while the replica is not streaming.")
@@ -30,7 +30,7 @@ func (k *Cluster) collectReplicas(c *collector) {
 		for _, replica := range all.Replicas {
 			labels := []string{system, service, s.NodeName(replica.Node)}
 			primary(0, labels...)
-			inSync.flag(replica.Status == state.Sync, labels...)
+			inSync.addBool(replica.Status == state.Sync, labels...)
 			if lag := k.Seen.Lags[component][replica.Node]; lag.Streaming {
 				bytes(float64(lag.Bytes), labels...)
 				if !state.IsMirror(component) {
@@ -43,12 +43,12 @@ func (k *Cluster) collectReplicas(c *collector) {
 
 func (k *Cluster) collectMirrors(c *collector) {
 	var (
-		size     = c.metric("cluster_mirror_size_bytes", "Size of a mirror's disk, on each of its nodes.", labelSystem)
-		used     = c.metric("cluster_mirror_used_bytes", "Space in use on a mirror's disk.", labelSystem)
-		held     = c.metric("cluster_mirror_writes_held", "1 while writes to the mirrored disk are waiting for the replica.", labelSystem)
-		compared = c.metric("cluster_mirror_compared_timestamp_seconds", "When the two copies of the mirrored disk were last compared. Absent if they never were.", labelSystem)
+		size     = c.defineMetric("cluster_mirror_size_bytes", "Size of a mirror's disk, on each of its nodes.", labelSystem)
+		used     = c.defineMetric("cluster_mirror_used_bytes", "Space in use on a mirror's disk.", labelSystem)
+		held     = c.defineMetric("cluster_mirror_writes_held", "1 while writes to the mirrored disk are waiting for the replica.", labelSystem)
+		compared = c.defineMetric("cluster_mirror_compared_timestamp_seconds", "When the two copies of the mirrored disk were last compared. Absent if they never were.", labelSystem)
 	)
-	bySystem := map[string]*health.Mirror{} // two generations may share the disk
+	bySystem := map[string]*health.Mirror{} // one entry per system, because an old and a new instance may report the same disk
 	for key, seen := range k.Seen.Instances {
 		if seen.Mirror == nil {
 			continue
@@ -62,7 +62,7 @@ func (k *Cluster) collectMirrors(c *collector) {
 		if m.Used > 0 {
 			used(float64(m.Used), system)
 		}
-		held.flag(m.Held, system)
+		held.addBool(m.Held, system)
 		if at := k.State.Replication.At(state.MirrorKey(system)).Compared; !at.IsZero() {
 			compared(float64(at.Unix()), system)
 		}

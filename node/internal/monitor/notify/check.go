@@ -17,11 +17,11 @@ import (
 )
 
 const (
-	maxInstances = 16 // of Alertmanager
-	maxLabel     = 60 // bytes
+	maxAlertmanagerInstances = 16
+	maxLabelBytes            = 60
 )
 
-// Check returns what is wrong with a target. The error repeats no secret.
+// Check validates the receiver's settings. Its error contains no secret.
 func (t Target) Check() error {
 	switch {
 	case t.Kind != state.ReceiverMail && (t.From != "" || len(t.To) > 0):
@@ -32,8 +32,8 @@ func (t Target) Check() error {
 		return errors.New("--ca-file has no certificate in PEM form")
 	case strings.ContainsFunc(t.Secret, unicode.IsControl):
 		return errors.New("--secret-file must have one line, without control characters")
-	case health.PlainText(t.Label, maxLabel) != t.Label:
-		return fmt.Errorf("--label must be plain text of at most %d bytes", maxLabel)
+	case health.PlainText(t.Label, maxLabelBytes) != t.Label:
+		return fmt.Errorf("--label must be plain text of at most %d bytes", maxLabelBytes)
 	}
 	switch t.Kind {
 	case state.ReceiverCommand:
@@ -41,9 +41,9 @@ func (t Target) Check() error {
 	case state.ReceiverMail:
 		return t.checkMail()
 	case state.ReceiverAlertmanager:
-		return t.checkURLs(maxInstances, "https", "http")
+		return t.checkURLs(maxAlertmanagerInstances, "https", "http")
 	case state.ReceiverWebhook:
-		_, err := signingKey(t.Secret)
+		_, err := parseSigningKey(t.Secret)
 		return errors.Join(t.checkURLs(1, "https", "http"), err)
 	case state.ReceiverSlack, state.ReceiverDiscord, state.ReceiverNtfy, state.ReceiverHeartbeat:
 		return t.checkURLs(1, "https", "http")

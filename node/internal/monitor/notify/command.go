@@ -14,8 +14,8 @@ import (
 	"github.com/isonomia-mesh/isonomia/node/api"
 )
 
-// command passes what services wrote on stdin only, where no shell expands it.
-func (t Target) command(ctx context.Context, n api.Notification) error {
+// runCommand runs the receiver's program. Text that services wrote is passed only on stdin, where no shell can expand it.
+func (t Target) runCommand(ctx context.Context, n api.Notification) error {
 	as, err := CommandUser(t.User, t.AllowRoot)
 	if err != nil {
 		return err
@@ -32,8 +32,8 @@ func (t Target) command(ctx context.Context, n api.Notification) error {
 	return err
 }
 
-// CommandUser follows the rule for services: only the node's own configuration gives away root, or the agent's group,
-// which may use its socket.
+// CommandUser resolves the Unix user for a hook or command; the default is nobody. As for services, root and the agent's group (which may use the
+// agent's socket) require allowRoot from the node's own configuration.
 func CommandUser(name string, allowRoot bool) (*runner.User, error) {
 	if name == "" {
 		return runner.Nobody(), nil

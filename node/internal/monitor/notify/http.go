@@ -20,46 +20,46 @@ import (
 	"github.com/isonomia-mesh/isonomia/node/api"
 )
 
-// Sizes of a message, in bytes, which are never fewer than the characters that the services count.
+// Message size limits in bytes. The chat services count characters, so a limit in bytes is on the safe side.
 const (
-	slackLimit   = 3000
-	discordLimit = 2000
-	ntfyLimit    = 4000 // from 4096 on it becomes an attachment
+	maxSlackBytes   = 3000
+	maxDiscordBytes = 2000
+	maxNtfyBytes    = 4000 // ntfy turns a message of 4096 bytes or more into an attachment
 )
 
 const (
-	keyPrefix     = "whsec_" // of a signing key in base64
-	minKey        = 16       // bytes
-	maxRetryAfter = 15 * time.Minute
+	signingKeyPrefix   = "whsec_" // marks a base64-encoded signing key
+	minSigningKeyBytes = 16
+	maxRetryAfter      = 15 * time.Minute
 )
 
-// NewSigningKey returns a key for a webhook.
+// NewSigningKey returns a random key for signing webhook requests.
 func NewSigningKey() string {
 	key := make([]byte, sha256.Size)
 	_, _ = rand.Read(key) // never fails
-	return keyPrefix + base64.StdEncoding.EncodeToString(key)
+	return signingKeyPrefix + base64.StdEncoding.EncodeToString(key)
 }
 
-func signingKey(secret string) (key []byte, err error) {
+func parseSigningKey(secret string) (key []byte, err error) {
 	key = []byte(secret)
-	if encoded, ok := strings.CutPrefix(secret, keyPrefix); ok {
+	if encoded, ok := strings.CutPrefix(secret, signingKeyPrefix); ok {
 		key, err = base64.StdEncoding.DecodeString(encoded)
 	}
-	if err != nil || len(key) < minKey {
-		return nil, fmt.Errorf("a signing key needs at least %d bytes, as text or as %sBASE64", minKey, keyPrefix)
+	if err != nil || len(key) < minSigningKeyBytes {
+		return nil, fmt.Errorf("a signing key needs at least %d bytes, as text or as %sBASE64", minSigningKeyBytes, signingKeyPrefix)
 	}
 	return key, nil
 }
 
-// signature follows the specification Standard Webhooks.
-func signature(key []byte, id, timestamp string, payload []byte) string {
+// webhookSignature signs a payload as the Standard Webhooks specification defines.
+func webhookSignature(key []byte, id, timestamp string, payload []byte) string {
 	mac := hmac.New(sha256.New, key)
 	fmt.Fprintf(mac, "%s.%s.%s", id, timestamp, payload)
 	return "v1," + base64.StdEncoding.EncodeToString(mac.Sum(nil))
 }
 
-func (t Target) webhook(ctx context.Context, n api.Notification) error {
-	key, err := signingKey(t.Secret)
+func (t Target) sendWebhook(ctx context.Context, n api.Notification) error {
+	key, err := parseSigningKey(t.Secret)
 	if err != nil {
 		return err
 	}
@@ -68,45 +68,45 @@ func (t Target) webhook(ctx context.Context, n api.Notification) error {
 		return err
 	}
 	now := strconv.FormatInt(time.Now().Unix(), 10)
-	return t.request(ctx, http.MethodPost, t.URLs[0], payload, http.Header{"Content-Type": {"application/json"},
-		"Webhook-Id": {n.ID}, "Webhook-Timestamp": {now}, "Webhook-Signature": {signature(key, n.ID, now, payload)}})
+	return t.sendHTTP(ctx, http.MethodPost, t.URLs[0], payload, http.Header{"Content-Type": {"application/json"},
+		"Webhook-Id": {n.ID}, "Webhook-Timestamp": {now}, "Webhook-Signature": {webhookSignature(key, n.ID, now, payload)}})
 }
 
-// slack escapes the characters that make mentions and links.
-func (t Target) slack(ctx context.Context, n api.Notification) error {
+// sendToSlack posts a message, and escapes the characters that would create mentions and links.
+func (t Target) sendToSlack(ctx context.Context, n api.Notification) error {
 	escape := strings.NewReplacer("&", "&amp;", "<", "&lt;", ">", "&gt;").Replace
 	head := escape(n.Title) + "\n\n"
-	return t.postJSON(ctx, t.URLs[0], map[string]any{"text": head + body(n, slackLimit-len(head), escape),
+	return t.postJSON(ctx, t.URLs[0], map[string]any{"text": head + formatBody(n, maxSlackBytes-len(head), escape),
 		"mrkdwn": false, "link_names": false, "parse": "none", "unfurl_links": false, "unfurl_media": false})
 }
 
-// discord has no plain text, so the message is a code block that its text cannot end.
-func (t Target) discord(ctx context.Context, n api.Notification) error {
+// sendToDiscord posts the message as a code block, because Discord has no plain text. Backticks are replaced, so that the text cannot end the block.
+func (t Target) sendToDiscord(ctx context.Context, n api.Notification) error {
 	const fence, suppressEmbeds = "```", 1 << 2
 	u, err := url.Parse(t.URLs[0])
 	if err != nil {
 		return err
 	}
 	query := u.Query()
-	query.Set("wait", "true") // otherwise a message that is not saved counts as a success
+	query.Set("wait", "true") // without "wait", Discord reports success even if it does not save the message
 	u.RawQuery = query.Encode()
 	escape := strings.NewReplacer("`", "'").Replace
 	head := fence + "\n" + escape(n.Title) + "\n\n"
-	return t.postJSON(ctx, u.String(), map[string]any{"content": head + body(n, discordLimit-len(head)-len(fence), escape) + fence,
+	return t.postJSON(ctx, u.String(), map[string]any{"content": head + formatBody(n, maxDiscordBytes-len(head)-len(fence), escape) + fence,
 		"allowed_mentions": map[string][]string{"parse": {}}, "flags": suppressEmbeds})
 }
 
-func (t Target) ntfy(ctx context.Context, n api.Notification) error {
+func (t Target) sendToNtfy(ctx context.Context, n api.Notification) error {
 	priority := "default"
 	if a := n.Alerts[0]; a.Status == api.AlertFiring && a.Severity == api.SeverityCritical {
 		priority = "urgent"
 	}
-	return t.request(ctx, http.MethodPost, t.URLs[0], []byte(body(n, ntfyLimit, verbatim)), http.Header{"Content-Type": {"text/plain; charset=utf-8"},
+	return t.sendHTTP(ctx, http.MethodPost, t.URLs[0], []byte(formatBody(n, maxNtfyBytes, noEscape)), http.Header{"Content-Type": {"text/plain; charset=utf-8"},
 		"X-Title": {mime.BEncoding.Encode("UTF-8", n.Title)}, "X-Priority": {priority}})
 }
 
-func (t Target) heartbeat(ctx context.Context) error {
-	return t.request(ctx, http.MethodGet, t.URLs[0], nil, http.Header{"Cache-Control": {"no-cache"}})
+func (t Target) sendHeartbeat(ctx context.Context) error {
+	return t.sendHTTP(ctx, http.MethodGet, t.URLs[0], nil, http.Header{"Cache-Control": {"no-cache"}})
 }
 
 func (t Target) postJSON(ctx context.Context, address string, v any) error {
@@ -114,12 +114,12 @@ func (t Target) postJSON(ctx context.Context, address string, v any) error {
 	if err != nil {
 		return err
 	}
-	return t.request(ctx, http.MethodPost, address, payload, http.Header{"Content-Type": {"application/json"}})
+	return t.sendHTTP(ctx, http.MethodPost, address, payload, http.Header{"Content-Type": {"application/json"}})
 }
 
-// request follows no redirect: that would turn a POST into a GET that succeeds. It ignores the body of the answer, in
-// which servers repeat the URL.
-func (t Target) request(ctx context.Context, method, address string, payload []byte, header http.Header) error {
+// sendHTTP follows no redirect, which would turn a POST into a GET that seems to succeed. It ignores the response body, in which servers may repeat
+// the secret URL.
+func (t Target) sendHTTP(ctx context.Context, method, address string, payload []byte, header http.Header) error {
 	req, err := http.NewRequestWithContext(ctx, method, address, bytes.NewReader(payload))
 	if err != nil {
 		return err

@@ -19,27 +19,27 @@ const (
 	schemeTLS      = "smtps"
 	schemePlain    = "smtp+plain"
 
-	mailLimit = 512 << 10 // bytes of text
+	maxMailBytes = 512 << 10 // limits the text of a mail
 )
 
 func (t Target) mailServer() (u *url.URL, password string) {
-	u, _ = url.Parse(t.URLs[0]) // Check has parsed it
+	u, _ = url.Parse(t.URLs[0]) // cannot fail: Check has parsed the URL
 	password, _ = u.User.Password()
 	return u, cmp.Or(t.Secret, password)
 }
 
-// mail sends a message to each mailbox alone if the server refuses one of them, because the library then sends it to none.
-func (t Target) mail(ctx context.Context, n api.Notification) error {
-	err := t.mailTo(ctx, n, t.To...)
-	if refusalOfMailbox(err) == nil || len(t.To) == 1 {
+// sendMail mails all recipients. If the server refuses one of them, the library sends to none, so each recipient then gets a separate message.
+func (t Target) sendMail(ctx context.Context, n api.Notification) error {
+	err := t.sendMailTo(ctx, n, t.To...)
+	if asRecipientRefusal(err) == nil || len(t.To) == 1 {
 		return err
 	}
 	var reasons []string
 	forGood := true
 	for _, to := range t.To {
-		if err := t.mailTo(ctx, n, to); err != nil {
-			refusal := refusalOfMailbox(err)
-			reasons, forGood = append(reasons, t.explain(ctx, err).Reason), forGood && refusal != nil && !refusal.IsTemp()
+		if err := t.sendMailTo(ctx, n, to); err != nil {
+			refusal := asRecipientRefusal(err)
+			reasons, forGood = append(reasons, t.redactedError(ctx, err).Reason), forGood && refusal != nil && !refusal.IsTemp()
 		}
 	}
 	if len(reasons) == 0 {
@@ -48,14 +48,14 @@ func (t Target) mail(ctx context.Context, n api.Notification) error {
 	return &Error{Reason: strings.Join(reasons, "; "), Partial: forGood && len(reasons) < len(t.To)}
 }
 
-func refusalOfMailbox(err error) *mail.SendError {
+func asRecipientRefusal(err error) *mail.SendError {
 	if e, ok := errors.AsType[*mail.SendError](err); ok && e.Reason == mail.ErrSMTPRcptTo {
 		return e
 	}
 	return nil
 }
 
-func (t Target) mailTo(ctx context.Context, n api.Notification, mailboxes ...string) error {
+func (t Target) sendMailTo(ctx context.Context, n api.Notification, mailboxes ...string) error {
 	m := mail.NewMsg(mail.WithNoDefaultUserAgent())
 	if err := errors.Join(m.From(t.From), m.To(mailboxes...)); err != nil {
 		return err
@@ -63,19 +63,20 @@ func (t Target) mailTo(ctx context.Context, n api.Notification, mailboxes ...str
 	m.Subject(n.Title)
 	m.SetMessageIDWithValue(n.ID + "@isonomia.invalid")
 	m.SetGenHeader("Auto-Submitted", "auto-generated")
-	m.SetBodyString(mail.TypeTextPlain, body(n, mailLimit, verbatim))
+	m.SetBodyString(mail.TypeTextPlain, formatBody(n, maxMailBytes, noEscape))
 
 	client, err := t.mailClient(ctx)
 	if err != nil {
 		return err
 	}
-	if err := client.DialAndSendWithContext(ctx, m); !m.IsDelivered() { // a failure to say goodbye is no reason to send it again
+	if err := client.DialAndSendWithContext(ctx, m); !m.IsDelivered() { // an error while closing the SMTP session is no reason to send the mail again
 		return err
 	}
 	return nil
 }
 
-// mailClient returns a client whose connection ends with ctx. The library's own outlives it, and also a failed login.
+// mailClient returns an SMTP client whose connection is closed when ctx ends. The library's own connection would stay open after that, and after a
+// failed login.
 func (t Target) mailClient(ctx context.Context) (*mail.Client, error) {
 	u, password := t.mailServer()
 	config := t.tlsConfig(u.Hostname())

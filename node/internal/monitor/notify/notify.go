@@ -1,5 +1,5 @@
-// Package notify delivers one notification to one receiver, in that receiver's form. It decides nothing and never
-// retries. Its errors name no part of an endpoint, so everybody may read them.
+// Package notify delivers one alert notification to one receiver, in that receiver's format. It makes no decisions and never retries. Its errors
+// contain no part of a receiver's URL or secrets, so they may be shown to anybody.
 package notify
 
 import (
@@ -18,62 +18,62 @@ import (
 	"github.com/isonomia-mesh/isonomia/node/api"
 )
 
-// Timeout bounds one delivery.
+// Timeout is the time limit for one delivery.
 const Timeout = 20 * time.Second
 
-// Target is a receiver with its secrets.
+// Target is an alert receiver, together with its secrets.
 type Target struct {
 	Kind state.ReceiverKind
 	api.Endpoint
-	AllowRoot bool // this node lets a command run as root
+	AllowRoot bool // whether this node lets a command run as root
 }
 
 // Error says why a delivery failed.
 type Error struct {
 	Reason     string
-	Stderr     string        // of a command; only for those who may set the command
-	RetryAfter time.Duration // that the receiver asked for
-	Partial    bool          // all got the message who ever will, so it is not repeated
+	Stderr     string        // a command's standard error; show it only to users who may configure the command
+	RetryAfter time.Duration // the delay that the receiver asked for
+	Partial    bool          // only some recipients got the message, and the others refuse it permanently, so it is not retried
 }
 
 func (e *Error) Error() string { return e.Reason }
 
-// Send delivers a notification, and fills in its title. t must have passed Check. The error is an *Error.
+// Send fills in a notification's title and delivers it. t must have passed Check. A non-nil error is always an *Error.
 func (t Target) Send(ctx context.Context, n api.Notification) error {
 	ctx, cancel := context.WithTimeout(ctx, Timeout)
 	defer cancel()
-	n.Title = title(t.Label, n)
+	n.Title = formatTitle(t.Label, n)
 	err := t.send(ctx, n)
 	if err == nil {
 		return nil
 	}
-	return t.explain(ctx, err)
+	return t.redactedError(ctx, err)
 }
 
 func (t Target) send(ctx context.Context, n api.Notification) error {
 	switch t.Kind {
 	case state.ReceiverWebhook:
-		return t.webhook(ctx, n)
+		return t.sendWebhook(ctx, n)
 	case state.ReceiverSlack:
-		return t.slack(ctx, n)
+		return t.sendToSlack(ctx, n)
 	case state.ReceiverDiscord:
-		return t.discord(ctx, n)
+		return t.sendToDiscord(ctx, n)
 	case state.ReceiverNtfy:
-		return t.ntfy(ctx, n)
+		return t.sendToNtfy(ctx, n)
 	case state.ReceiverHeartbeat:
-		return t.heartbeat(ctx)
+		return t.sendHeartbeat(ctx)
 	case state.ReceiverAlertmanager:
-		return t.alertmanager(ctx, n)
+		return t.sendToAlertmanager(ctx, n)
 	case state.ReceiverMail:
-		return t.mail(ctx, n)
+		return t.sendMail(ctx, n)
 	case state.ReceiverCommand:
-		return t.command(ctx, n)
+		return t.runCommand(ctx, n)
 	}
 	return &Error{Reason: "the release of this node does not support this kind of alert receiver"}
 }
 
-// explain takes the addresses out of an error.
-func (t Target) explain(ctx context.Context, err error) *Error {
+// redactedError converts err to an *Error whose text contains no addresses or secrets.
+func (t Target) redactedError(ctx context.Context, err error) *Error {
 	if e, ok := errors.AsType[*Error](err); ok {
 		return e
 	}
@@ -91,9 +91,9 @@ func (t Target) explain(ctx context.Context, err error) *Error {
 	return &Error{Reason: t.redact(err.Error())}
 }
 
-// redact hides the secrets that a server or a program has repeated.
+// redact hides the receiver's secrets in text, such as the output of a server or a program.
 func (t Target) redact(text string) string {
-	const shortest = 4 // shorter parts would match ordinary words
+	const shortest = 4 // shorter strings would match ordinary words
 	secrets := append([]string{t.Secret}, t.Command[min(1, len(t.Command)):]...)
 	for _, raw := range t.URLs {
 		if u, err := url.Parse(raw); err == nil {

@@ -57,12 +57,12 @@ func posted(t *testing.T, kind state.ReceiverKind, secret string, n api.Notifica
 func TestWebhookIsSigned(t *testing.T) {
 	t.Parallel()
 	const secret = "whsec_MfKQ9r8GKYqrTwjUPD8ILPZIo2LaLaSw" // the test vector of Standard Webhooks
-	key, _ := signingKey(secret)
-	if got := signature(key, "msg_p5jXN8AQM9LWM0D4loKWxJek", "1614265330", []byte(`{"test": 2432232314}`)); got != "v1,g0hM9SsE+OTPJTGt/tmIKtSyZlE3uFJELVlNIOLJ1OE=" {
+	key, _ := parseSigningKey(secret)
+	if got := webhookSignature(key, "msg_p5jXN8AQM9LWM0D4loKWxJek", "1614265330", []byte(`{"test": 2432232314}`)); got != "v1,g0hM9SsE+OTPJTGt/tmIKtSyZlE3uFJELVlNIOLJ1OE=" {
 		t.Error(got)
 	}
 	req, payload := posted(t, state.ReceiverWebhook, secret, sample(1, markup))
-	if h := req.Header; h.Get("Webhook-Signature") != signature(key, h.Get("Webhook-Id"), h.Get("Webhook-Timestamp"), payload) || strings.Contains(fmt.Sprint(h), secret) {
+	if h := req.Header; h.Get("Webhook-Signature") != webhookSignature(key, h.Get("Webhook-Id"), h.Get("Webhook-Timestamp"), payload) || strings.Contains(fmt.Sprint(h), secret) {
 		t.Error(h)
 	}
 }

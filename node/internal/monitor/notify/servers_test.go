@@ -119,8 +119,8 @@ func startAlertmanager(t *testing.T) (url string) {
 	return ""
 }
 
-func activeAlerts(t *testing.T, url string) (alerts []postableAlert) {
-	resp, err := http.Get(url + alertsPath)
+func activeAlerts(t *testing.T, url string) (alerts []alertmanagerAlert) {
+	resp, err := http.Get(url + alertmanagerAPIPath)
 	testkit.Check(t, err)
 	defer resp.Body.Close()
 	json.NewDecoder(resp.Body).Decode(&alerts)
@@ -136,7 +136,7 @@ func TestAlertmanager(t *testing.T) {
 		t.Errorf("with one instance broken: %v, and the other has %v", err, activeAlerts(t, second))
 	}
 	n.Alerts[1].Status, n.Alerts[1].Resolved = api.AlertResolved, time.Now().Add(-time.Second)
-	testkit.Check(t, target(state.ReceiverAlertmanager, first+"/", second+alertsPath).Send(t.Context(), n))
+	testkit.Check(t, target(state.ReceiverAlertmanager, first+"/", second+alertmanagerAPIPath).Send(t.Context(), n))
 	for _, url := range []string{first, second} {
 		if got := activeAlerts(t, url); len(got) != 1 || got[0].Labels["id"] != "alert0" || got[0].Annotations["summary"] != markup || time.Until(got[0].EndsAt) < time.Hour {
 			t.Errorf("%+v", got)

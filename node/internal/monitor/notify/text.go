@@ -11,46 +11,46 @@ import (
 )
 
 const (
-	maxTitle   = 200 // bytes
-	timeLayout = "2006-01-02 15:04 MST"
+	maxTitleBytes = 200
+	timeLayout    = "2006-01-02 15:04 MST"
 )
 
-// entry is an alert at its place in a message.
-type entry struct {
-	api.Alert        // without an ID if it is a cause that the message only mentions
-	heading   string // a cause has that of its most urgent consequence
+// messageEntry is one alert in a notification's text, with its heading.
+type messageEntry struct {
+	api.Alert        // has no ID if it is a root cause that is not itself an alert of this notification
+	heading   string // usually the severity; a root cause gets the severity of its most urgent consequence
 }
 
-// entries returns the alerts of a message, each cause before its consequences.
-func entries(n api.Notification) (all []entry) {
+// orderedEntries returns the alerts of a notification, each root cause before its consequences, and the resolved alerts last.
+func orderedEntries(n api.Notification) (all []messageEntry) {
 	var problems []api.Problem
 	var firing []api.Alert
-	var resolved []entry
+	var resolved []messageEntry
 	for _, a := range n.Alerts {
 		if a.Status == api.AlertResolved {
-			resolved = append(resolved, entry{a, "RESOLVED"})
+			resolved = append(resolved, messageEntry{a, "RESOLVED"})
 		} else {
 			firing, problems = append(firing, a), append(problems, a.Problem)
 		}
 	}
 	for _, g := range api.GroupByCause(problems) {
 		if firing[g.Members[0]].Cause != nil {
-			all = append(all, entry{api.Alert{Problem: g.Cause}, strings.ToUpper(g.Severity)})
+			all = append(all, messageEntry{api.Alert{Problem: g.Cause}, strings.ToUpper(g.Severity)})
 		}
 		for _, i := range g.Members {
 			if a := firing[i]; a.Cause == nil {
-				all = append(all, entry{a, strings.ToUpper(g.Severity)})
+				all = append(all, messageEntry{a, strings.ToUpper(g.Severity)})
 			} else {
-				all = append(all, entry{a, "causes " + strings.ToUpper(a.Severity)})
+				all = append(all, messageEntry{a, "causes " + strings.ToUpper(a.Severity)})
 			}
 		}
 	}
 	return append(all, resolved...)
 }
 
-// title goes into headers, so it has names and codes, and nothing that a service wrote.
-func title(label string, n api.Notification) string {
-	all := entries(n)
+// formatTitle builds a notification's title. Titles go into headers, so it uses only names and codes, and no text that a service wrote.
+func formatTitle(label string, n api.Notification) string {
+	all := orderedEntries(n)
 	if len(all) == 0 {
 		return ""
 	}
@@ -62,11 +62,11 @@ func title(label string, n api.Notification) string {
 	if n.Reminder {
 		text += " (reminder)"
 	}
-	return health.PlainText(text, maxTitle)
+	return health.PlainText(text, maxTitleBytes)
 }
 
-// paragraph describes an alert for people.
-func paragraph(a entry) string {
+// formatEntry describes one alert in plain text.
+func formatEntry(a messageEntry) string {
 	text := strings.TrimSpace(a.heading+" "+a.System) + ": " + a.Message + "\n"
 	since := a.Since.UTC().Format(timeLayout)
 	switch {
@@ -83,21 +83,21 @@ func paragraph(a entry) string {
 	return text
 }
 
-// body lists as many alerts as fit into limit bytes after escaping, and counts the rest.
-func body(n api.Notification, limit int, escape func(string) string) string {
+// formatBody lists as many alerts as fit into limit bytes after escaping, and says how many more there are.
+func formatBody(n api.Notification, limit int, escape func(string) string) string {
 	const (
 		rest     = "\nand %d more: isonomia alerts\n"
 		digits   = 4
-		shortest = 20 // bytes of a message
+		shortest = 20 // bytes to which an alert's message may be shortened
 	)
 	limit -= len(rest) + digits
 	var b strings.Builder
-	all := entries(n)
+	all := orderedEntries(n)
 	for i, a := range all {
-		text := escape(paragraph(a))
+		text := escape(formatEntry(a))
 		for len(text) > limit/2 && len(a.Message) > shortest {
 			a.Message = health.PlainText(a.Message, len(a.Message)/2)
-			text = escape(paragraph(a))
+			text = escape(formatEntry(a))
 		}
 		if i > 0 && a.Cause == nil {
 			text = "\n" + text
@@ -111,4 +111,4 @@ func body(n api.Notification, limit int, escape func(string) string) string {
 	return b.String()
 }
 
-func verbatim(text string) string { return text }
+func noEscape(text string) string { return text }

@@ -22,7 +22,7 @@ func TestCauseComesFirst(t *testing.T) {
 			"RESOLVED: n2 is full\n  from 0001-01-01 00:00 UTC to 0001-01-01 00:00 UTC, id c\n"},
 	} {
 		n := api.Notification{Alerts: c.alerts}
-		if head, text := title("prod", n), body(n, ntfyLimit, verbatim); head != "[prod] "+c.title || text != c.body {
+		if head, text := formatTitle("prod", n), formatBody(n, maxNtfyBytes, noEscape); head != "[prod] "+c.title || text != c.body {
 			t.Errorf("%s\n%s", head, text)
 		}
 	}

@@ -16,24 +16,24 @@ import (
 )
 
 const (
-	// Retention is how long a node keeps its samples.
+	// Retention is how long a node keeps its resource usage samples.
 	Retention = 7 * 24 * time.Hour
 
-	maxRecord   = 6 << 10
-	maxSegment  = 64 * maxRecord // an hour, and the parts of minutes that restarts add
-	maxSegments = int(Retention/time.Hour) + 2
-	maxPending  = 2 << 20 // bytes that wait for a full or hung disk
-	maxReaders  = 2
-	segmentName = "2006-01-02T15" // the hour in which its samples end, in UTC
+	maxRecordBytes    = 6 << 10
+	maxSegmentBytes   = 64 * maxRecordBytes // an hour of records, plus the partial minutes that restarts add
+	maxSegments       = int(Retention/time.Hour) + 2
+	maxPendingBytes   = 2 << 20 // records that may wait in memory while the disk is full or hangs
+	maxReaders        = 2
+	segmentNameLayout = "2006-01-02T15" // a segment file is named after the UTC hour in which its samples end
 
-	lastWritePatience = 2 * time.Second
+	finalWriteTimeout = 2 * time.Second
 )
 
-// archive keeps the samples of minutes in a directory. Who adds one never waits for the disk.
-type archive struct {
+// sampleArchive stores one sample per minute in a directory of hourly segment files. Adding a sample never blocks on the disk.
+type sampleArchive struct {
 	dir     string
-	added   chan struct{} // capacity 1
-	readers chan struct{} // holds one for each read in progress
+	added   chan struct{} // signals new pending records; capacity 1
+	readers chan struct{} // semaphore for the running reads
 
 	mu      sync.Mutex // guards pending
 	pending []*pendingRecord
@@ -44,30 +44,30 @@ type pendingRecord struct {
 	bytes []byte
 }
 
-func newArchive(dir string) *archive {
-	return &archive{dir: dir, added: make(chan struct{}, 1), readers: make(chan struct{}, maxReaders)}
+func newSampleArchive(dir string) *sampleArchive {
+	return &sampleArchive{dir: dir, added: make(chan struct{}, 1), readers: make(chan struct{}, maxReaders)}
 }
 
-func (a *archive) path(hour time.Time) string {
-	return filepath.Join(a.dir, hour.UTC().Format(segmentName))
+func (a *sampleArchive) segmentPath(hour time.Time) string {
+	return filepath.Join(a.dir, hour.UTC().Format(segmentNameLayout))
 }
 
-// add takes s over.
-func (a *archive) add(s sample) {
-	if s.span < minSpan {
+// add queues a sample for writing. It modifies s, so the caller must not use s afterwards.
+func (a *sampleArchive) add(s usageSample) {
+	if s.span < minSampleSpan {
 		return
 	}
-	for _, f := range s.rows {
-		f[memory] = nan // its peak says more
+	for _, f := range s.usageRows {
+		f[memoryBytes] = nan // only the peak memory is stored, which is more useful
 	}
-	record := &pendingRecord{s.end, encodeWithin(s, maxRecord)}
+	record := &pendingRecord{s.end, encodeWithinLimit(s, maxRecordBytes)}
 	a.mu.Lock()
 	defer a.mu.Unlock()
 	a.pending = append(a.pending, record)
 	size := 0
 	for i, r := range slices.Backward(a.pending) {
 		size += len(r.bytes)
-		if size > maxPending {
+		if size > maxPendingBytes {
 			a.pending = slices.Delete(a.pending, 0, i+1)
 			break
 		}
@@ -78,14 +78,14 @@ func (a *archive) add(s sample) {
 	}
 }
 
-func (a *archive) waiting() []*pendingRecord {
+func (a *sampleArchive) pendingRecords() []*pendingRecord {
 	a.mu.Lock()
 	defer a.mu.Unlock()
 	return slices.Clone(a.pending)
 }
 
-// startWriting returns a function that waits for the last write, but not for a disk that hangs.
-func (a *archive) startWriting(log *slog.Logger) (stop func()) {
+// startWriting starts the background writer. The returned stop function waits for the final write, but gives up if the disk hangs.
+func (a *sampleArchive) startWriting(log *slog.Logger) (stop func()) {
 	ctx, cancel := context.WithCancel(context.Background())
 	done := make(chan struct{})
 	go func() {
@@ -94,12 +94,12 @@ func (a *archive) startWriting(log *slog.Logger) (stop func()) {
 	}()
 	return func() {
 		cancel()
-		wait.For(context.Background(), lastWritePatience, done)
+		wait.For(context.Background(), finalWriteTimeout, done)
 	}
 }
 
-// run writes what is added, and once more when ctx has ended.
-func (a *archive) run(ctx context.Context, log *slog.Logger) {
+// run writes the pending records whenever one is added, and a last time when ctx ends.
+func (a *sampleArchive) run(ctx context.Context, log *slog.Logger) {
 	for failing, last := false, false; !last; {
 		wait.For(ctx, time.Hour, a.added)
 		last = ctx.Err() != nil
@@ -111,16 +111,16 @@ func (a *archive) run(ctx context.Context, log *slog.Logger) {
 	}
 }
 
-// flush tries each hour, so that one bad segment does not hold up the later ones.
-func (a *archive) flush() (failure error) {
+// flush writes the pending records. After an error it skips only that hour's records, so that one bad segment file does not block the later ones.
+func (a *sampleArchive) flush() (failure error) {
 	var failedAt string
-	for _, r := range a.waiting() {
-		if a.path(r.end) == failedAt {
+	for _, r := range a.pendingRecords() {
+		if a.segmentPath(r.end) == failedAt {
 			continue
 		}
 		if err := a.write(r); err != nil {
 			failure = err
-			failedAt = a.path(r.end)
+			failedAt = a.segmentPath(r.end)
 			continue
 		}
 		a.mu.Lock()
@@ -130,18 +130,18 @@ func (a *archive) flush() (failure error) {
 	return failure
 }
 
-// write does not sync: a power cut may cost the last minute.
-func (a *archive) write(r *pendingRecord) error {
+// write appends a record to its segment file. It does not fsync, so a power cut may lose the last minute.
+func (a *sampleArchive) write(r *pendingRecord) error {
 	flags := os.O_WRONLY | os.O_CREATE | os.O_APPEND
-	info, err := os.Stat(a.path(r.end))
+	info, err := os.Stat(a.segmentPath(r.end))
 	if err != nil {
-		if err := a.makeRoom(r.end); err != nil {
+		if err := a.deleteOldSegments(r.end); err != nil {
 			return err
 		}
-	} else if info.Size()+int64(len(r.bytes)) > maxSegment { // the clock has come back to this hour
+	} else if info.Size()+int64(len(r.bytes)) > maxSegmentBytes { // the clock was set back into this hour, so start the segment afresh
 		flags |= os.O_TRUNC
 	}
-	f, err := os.OpenFile(a.path(r.end), flags, 0o600)
+	f, err := os.OpenFile(a.segmentPath(r.end), flags, 0o600)
 	if err != nil {
 		return err
 	}
@@ -149,38 +149,39 @@ func (a *archive) write(r *pendingRecord) error {
 	return errors.Join(err, f.Close())
 }
 
-// makeRoom for a new segment goes by their number and not their age, so that a wrong clock costs only the hours for which it runs.
-func (a *archive) makeRoom(now time.Time) error {
+// deleteOldSegments makes room for a new segment. It limits the number of segments and not their age, so that a wrong clock loses only as many hours
+// as it stays wrong.
+func (a *sampleArchive) deleteOldSegments(now time.Time) error {
 	if err := os.Mkdir(a.dir, 0o700); err != nil && !errors.Is(err, fs.ErrExist) {
 		return err
 	}
-	hours, err := a.hours()
+	hours, err := a.listHours()
 	for err == nil && len(hours) >= maxSegments {
 		farAhead := slices.IndexFunc(hours, now.Add(Retention).Before)
 		victim := max(farAhead, 0)
-		err = os.RemoveAll(a.path(hours[victim]))
+		err = os.RemoveAll(a.segmentPath(hours[victim]))
 		hours = slices.Delete(hours, victim, victim+1)
 	}
 	return err
 }
 
-// hours returns those that have a segment, the oldest first.
-func (a *archive) hours() (hours []time.Time, err error) {
+// listHours returns the hours that have a segment file, oldest first.
+func (a *sampleArchive) listHours() (hours []time.Time, err error) {
 	files, err := os.ReadDir(a.dir)
 	if errors.Is(err, fs.ErrNotExist) {
 		return nil, nil
 	}
 	for _, f := range files {
-		if hour, err := time.Parse(segmentName, f.Name()); err == nil {
+		if hour, err := time.Parse(segmentNameLayout, f.Name()); err == nil {
 			hours = append(hours, hour)
 		}
 	}
 	return hours, err
 }
 
-// read visits the samples that end in a time, and some around it. It ends with ctx even if the disk hangs, so after an
-// error visit may still be called.
-func (a *archive) read(ctx context.Context, since, until time.Time, choose selection, visit func(sample)) error {
+// read calls visit for the samples that end between since and until, and for some just outside. It returns when ctx ends even if the disk hangs, so
+// visit may still be called after an error.
+func (a *sampleArchive) read(ctx context.Context, since, until time.Time, choose rowSelector, visit func(usageSample)) error {
 	done := make(chan struct{})
 	select {
 	case a.readers <- struct{}{}:
@@ -198,14 +199,14 @@ func (a *archive) read(ctx context.Context, since, until time.Time, choose selec
 	return ctx.Err()
 }
 
-// scan holds one segment in memory, and skips what it cannot read.
-func (a *archive) scan(ctx context.Context, since, until time.Time, choose selection, visit func(sample)) {
-	pending := a.waiting()
-	isPending := map[int64]bool{} // they may be written meanwhile
+// scan does the work of read. It holds one segment in memory at a time, and skips whatever it cannot read.
+func (a *sampleArchive) scan(ctx context.Context, since, until time.Time, choose rowSelector, visit func(usageSample)) {
+	pending := a.pendingRecords()
+	isPending := map[int64]bool{} // a pending record may be written to disk during the scan, and must not count twice
 	for _, r := range pending {
 		isPending[r.end.UnixMilli()] = true
 	}
-	hours, _ := a.hours()
+	hours, _ := a.listHours()
 	for _, hour := range hours {
 		if ctx.Err() != nil {
 			return
@@ -213,25 +214,25 @@ func (a *archive) scan(ctx context.Context, since, until time.Time, choose selec
 		if hour.After(until) || hour.Add(time.Hour).Before(since) {
 			continue
 		}
-		for s := range decode(a.segment(hour), choose) {
+		for s := range decodeRecords(a.readSegment(hour), choose) {
 			if !isPending[s.end.UnixMilli()] {
 				visit(s)
 			}
 		}
 	}
 	for _, r := range pending {
-		for s := range decode(r.bytes, choose) {
+		for s := range decodeRecords(r.bytes, choose) {
 			visit(s)
 		}
 	}
 }
 
-func (a *archive) segment(hour time.Time) []byte {
-	f, err := os.Open(a.path(hour))
+func (a *sampleArchive) readSegment(hour time.Time) []byte {
+	f, err := os.Open(a.segmentPath(hour))
 	if err != nil {
 		return nil
 	}
 	defer f.Close()
-	data, _ := io.ReadAll(io.LimitReader(f, maxSegment)) // what precedes a bad sector is of use
+	data, _ := io.ReadAll(io.LimitReader(f, maxSegmentBytes)) // on error, the data before a bad sector is still useful
 	return data
 }

@@ -20,8 +20,8 @@ var midnight = time.Date(2030, 1, 31, 0, 0, 0, 0, time.UTC)
 
 type values map[measure]float64
 
-func (v values) figures() *figures {
-	f := unknown
+func (v values) figures() *measureValues {
+	f := unknownValues
 	for m, n := range v {
 		f[m] = n
 	}
@@ -29,30 +29,30 @@ func (v values) figures() *figures {
 }
 
 // minuteOf returns the sample of a minute after midnight.
-func minuteOf(n int, r rows) sample {
-	return sample{midnight.Add(time.Duration(n+1) * time.Minute), time.Minute, r}
+func minuteOf(n int, r usageRows) usageSample {
+	return usageSample{midnight.Add(time.Duration(n+1) * time.Minute), time.Minute, r}
 }
 
-func quietMinute(n int) sample {
-	return minuteOf(n, rows{wholeMachine: values{cpu: 6, cpuStall: 0.6}.figures(), web.subject(): values{cpu: 3, peak: 1000}.figures()})
+func quietMinute(n int) usageSample {
+	return minuteOf(n, usageRows{wholeMachine: values{cpuSeconds: 6, cpuStall: 0.6}.figures(), web.subject(): values{cpuSeconds: 3, peakMemoryBytes: 1000}.figures()})
 }
 
 // crowdedMinute has so many working services, the later the larger. A fifth are published.
-func crowdedMinute(n, services int) sample {
+func crowdedMinute(n, services int) usageSample {
 	s := quietMinute(n)
-	s.rows[isonomia] = values{cpu: 1, peak: 50e6, diskIO: 1e5}.figures()
-	s.rows[foreign] = values{cpu: 1, peak: 50e6, diskIO: 1e5}.figures()
+	s.usageRows[ownProcesses] = values{cpuSeconds: 1, peakMemoryBytes: 50e6, diskIOBytes: 1e5}.figures()
+	s.usageRows[foreignProcesses] = values{cpuSeconds: 1, peakMemoryBytes: 50e6, diskIOBytes: 1e5}.figures()
 	for i := range services {
-		f := values{cpu: 1, peak: float64(i+1) * 1e7, diskIO: 1e5, connections: 50, received: 1e4, sent: 1e6}.figures()
+		f := values{cpuSeconds: 1, peakMemoryBytes: float64(i+1) * 1e7, diskIOBytes: 1e5, connectionCount: 50, receivedBytes: 1e4, sentBytes: 1e6}.figures()
 		if i%5 == 0 {
-			f.addAll(values{waited: 5, answered + 2: 30, answered + 3: 15, answered + 6: 5}.figures())
+			f.addAll(values{latencySum: 5, firstLatencyBucket + 2: 30, firstLatencyBucket + 3: 15, firstLatencyBucket + 6: 5}.figures())
 		}
-		s.rows[Service{"shop", fmt.Sprint("worker", i)}.subject()] = f
+		s.usageRows[Service{"shop", fmt.Sprint("worker", i)}.subject()] = f
 	}
 	return s
 }
 
-func store(t testing.TB, a *archive, samples ...sample) {
+func store(t testing.TB, a *sampleArchive, samples ...usageSample) {
 	t.Helper()
 	for _, s := range samples {
 		a.add(s)
@@ -60,8 +60,8 @@ func store(t testing.TB, a *archive, samples ...sample) {
 	testkit.Check(t, a.flush())
 }
 
-func storedMinutes(a *archive) (minutes []int) {
-	a.read(context.Background(), midnight, midnight.Add(2*Retention), everything, func(s sample) { minutes = append(minutes, int(s.minute().Sub(midnight).Minutes())) })
+func storedMinutes(a *sampleArchive) (minutes []int) {
+	a.read(context.Background(), midnight, midnight.Add(2*Retention), selectAllRows, func(s usageSample) { minutes = append(minutes, int(s.minute().Sub(midnight).Minutes())) })
 	return minutes
 }
 
@@ -69,23 +69,23 @@ func TestVersion1StaysReadable(t *testing.T) {
 	t.Parallel()
 	const stored = "ff736d01310000006254db2fe0cc95aa9737e0d403010473686f7003776562ffff03904e0203040506070809a08d06b0db06c0a907d0f7070ef0930910"
 	record, _ := hex.DecodeString(stored)
-	want := minuteOf(0, rows{web.subject(): values{cpu: 1, memory: 2, peak: 3, diskIO: 4, connections: 5, received: 6, sent: 7, kills: 8, disk: 9,
-		cpuStall: 10, memoryStall: 11, diskStall: 12, steal: 13, failed: 14, waited: 15, answered: 16}.figures()})
-	got := slices.Collect(decode(record, everything))
+	want := minuteOf(0, usageRows{web.subject(): values{cpuSeconds: 1, memoryBytes: 2, peakMemoryBytes: 3, diskIOBytes: 4, connectionCount: 5, receivedBytes: 6, sentBytes: 7, oomKills: 8, diskUsedBytes: 9,
+		cpuStall: 10, memoryStall: 11, diskStall: 12, cpuSteal: 13, failedRequests: 14, latencySum: 15, firstLatencyBucket: 16}.figures()})
+	got := slices.Collect(decodeRecords(record, selectAllRows))
 	if len(got) != 1 || !got[0].end.Equal(want.end) || fmt.Sprint(got[0].rates(web.subject())) != fmt.Sprint(want.rates(web.subject())) {
-		t.Errorf("read %v; today's record is %x", got, encode(want))
+		t.Errorf("read %v; today's record is %x", got, encodeSample(want))
 	}
 }
 
 func TestDamageCostsOneMinute(t *testing.T) {
 	t.Parallel()
-	record := encode(quietMinute(1))
+	record := encodeSample(quietMinute(1))
 	for i := range record {
 		flipped := slices.Clone(record)
 		flipped[i] ^= 0x10
 		for _, damaged := range [][]byte{record[:i], flipped} {
-			a := newArchive(t.TempDir())
-			os.WriteFile(a.path(midnight), slices.Concat(encode(quietMinute(0)), damaged), 0o600)
+			a := newSampleArchive(t.TempDir())
+			os.WriteFile(a.segmentPath(midnight), slices.Concat(encodeSample(quietMinute(0)), damaged), 0o600)
 			store(t, a, quietMinute(2))
 			wantJSON(t, fmt.Sprint("byte ", i), storedMinutes(a), "[0,2]")
 		}
@@ -95,7 +95,7 @@ func TestDamageCostsOneMinute(t *testing.T) {
 func TestSamplesWaitForTheDisk(t *testing.T) {
 	t.Parallel()
 	parent := filepath.Join(t.TempDir(), "missing")
-	a := newArchive(filepath.Join(parent, "samples"))
+	a := newSampleArchive(filepath.Join(parent, "samples"))
 	a.add(quietMinute(0))
 	if a.flush() == nil {
 		t.Fatal("it was written")
@@ -103,11 +103,11 @@ func TestSamplesWaitForTheDisk(t *testing.T) {
 	wantJSON(t, "meanwhile", storedMinutes(a), "[0]")
 	os.Mkdir(parent, 0o700)
 	store(t, a, quietMinute(1))
-	wantJSON(t, "after a restart", storedMinutes(newArchive(a.dir)), "[0,1]")
+	wantJSON(t, "after a restart", storedMinutes(newSampleArchive(a.dir)), "[0,1]")
 	for n := range 400 {
 		a.add(crowdedMinute(n, 200))
 	}
-	if waiting := a.waiting(); len(waiting) > 360 || !waiting[len(waiting)-1].end.Equal(quietMinute(399).end) {
+	if waiting := a.pendingRecords(); len(waiting) > 360 || !waiting[len(waiting)-1].end.Equal(quietMinute(399).end) {
 		t.Errorf("%d wait, or not the newest", len(waiting))
 	}
 }
@@ -115,8 +115,8 @@ func TestSamplesWaitForTheDisk(t *testing.T) {
 func TestAReportEndsThoughTheDiskHangs(t *testing.T) {
 	t.Parallel()
 	m := New(Config{Dir: t.TempDir()})
-	testkit.Check(t, syscall.Mkfifo(m.archive.path(midnight), 0o600))
-	silent, _ := os.OpenFile(m.archive.path(midnight), os.O_RDWR, 0)
+	testkit.Check(t, syscall.Mkfifo(m.archive.segmentPath(midnight), 0o600))
+	silent, _ := os.OpenFile(m.archive.segmentPath(midnight), os.O_RDWR, 0)
 	defer silent.Close()
 	for range maxReaders + 1 {
 		ctx, cancel := context.WithTimeout(t.Context(), 20*time.Millisecond)
@@ -130,19 +130,19 @@ func TestAReportEndsThoughTheDiskHangs(t *testing.T) {
 func TestAWrongClockCostsOnlyItsHours(t *testing.T) {
 	t.Parallel()
 	const year = 365 * 24 * 60
-	a := newArchive(t.TempDir())
+	a := newSampleArchive(t.TempDir())
 	for hour := range 200 {
 		store(t, a, quietMinute(hour*60))
 	}
 	store(t, a, quietMinute(-50*year), quietMinute(year), quietMinute(200*60))
-	hours, _ := a.hours()
+	hours, _ := a.listHours()
 	if got := storedMinutes(a); len(hours) != maxSegments || len(got) != maxSegments || got[0] != 31*60 {
 		t.Errorf("%d segments have %v", len(hours), got)
 	}
 	for range 100 {
 		store(t, a, crowdedMinute(0, 200))
 	}
-	if info, _ := os.Stat(a.path(midnight)); info.Size() > maxSegment {
+	if info, _ := os.Stat(a.segmentPath(midnight)); info.Size() > maxSegmentBytes {
 		t.Errorf("a clock that stands still leaves %d bytes", info.Size())
 	}
 }
@@ -151,12 +151,12 @@ func TestTheLeastOfManyServicesAreAddedUp(t *testing.T) {
 	t.Parallel()
 	s := crowdedMinute(0, 1000)
 	victim := Service{"shop", "worker1"}.subject()
-	s.rows[victim].add(kills, 1)
-	want := s.consumed()[peak]
-	record := encodeWithin(s, maxRecord)
-	got := slices.Collect(decode(record, everything))[0]
-	if len(record) > maxRecord || len(got.rows) < 100 || got.consumed()[peak] != want || got.rows[victim] == nil || got.rows[Service{"shop", "worker995"}.subject()] == nil {
-		t.Errorf("%d bytes have %v", len(record), got.sorted())
+	s.usageRows[victim].add(oomKills, 1)
+	want := s.sumOfConsumers()[peakMemoryBytes]
+	record := encodeWithinLimit(s, maxRecordBytes)
+	got := slices.Collect(decodeRecords(record, selectAllRows))[0]
+	if len(record) > maxRecordBytes || len(got.usageRows) < 100 || got.sumOfConsumers()[peakMemoryBytes] != want || got.usageRows[victim] == nil || got.usageRows[Service{"shop", "worker995"}.subject()] == nil {
+		t.Errorf("%d bytes have %v", len(record), got.sortedSubjects())
 	}
 }
 
@@ -166,9 +166,9 @@ func TestReportNamesTheCulprit(t *testing.T) {
 	for n := range 4 * 60 {
 		s := quietMinute(n)
 		if n == 3*60+7 {
-			s.rows[wholeMachine].add(memoryStall, 30)
-			s.rows[Service{"secret", "leak"}.subject()] = values{cpu: 0.6, peak: 9000, waited: 1, answered: 1}.figures()
-			s.rows[web.subject()].addAll(values{waited: 40, failed: 2, answered + 10: 10}.figures())
+			s.usageRows[wholeMachine].add(memoryStall, 30)
+			s.usageRows[Service{"secret", "leak"}.subject()] = values{cpuSeconds: 0.6, peakMemoryBytes: 9000, latencySum: 1, firstLatencyBucket: 1}.figures()
+			s.usageRows[web.subject()].addAll(values{latencySum: 40, failedRequests: 2, firstLatencyBucket + 10: 10}.figures())
 		}
 		store(t, m.archive, s)
 	}
@@ -194,8 +194,8 @@ func TestReportNamesTheCulprit(t *testing.T) {
 
 func TestALongSampleIsSpread(t *testing.T) {
 	t.Parallel()
-	u := newSummary(NewReportQuery(midnight, midnight.Add(time.Hour), 60))
-	u.add(sample{midnight.Add(5 * time.Minute), 3 * time.Minute, rows{wholeMachine: values{memoryStall: 90}.figures(), web.subject(): values{kills: 1}.figures()}})
+	u := newReportBuilder(NewReportQuery(midnight, midnight.Add(time.Hour), 60))
+	u.add(usageSample{midnight.Add(5 * time.Minute), 3 * time.Minute, usageRows{wholeMachine: values{memoryStall: 90}.figures(), web.subject(): values{oomKills: 1}.figures()}})
 	var got []any
 	for _, p := range u.report().Periods {
 		got = append(got, []any{p.At.Minute(), p.Stalls.Memory, p.Kills})
@@ -205,12 +205,12 @@ func TestALongSampleIsSpread(t *testing.T) {
 
 // FuzzRecords reads its input as a segment and as a body. A record behind it must be found, and the report must be valid JSON.
 func FuzzRecords(f *testing.F) {
-	f.Add(encode(quietMinute(0)))
-	f.Add(encode(crowdedMinute(0, 2))[headerSize:])
+	f.Add(encodeSample(quietMinute(0)))
+	f.Add(encodeSample(crowdedMinute(0, 2))[headerSize:])
 	f.Fuzz(func(t *testing.T, data []byte) {
-		u := newSummary(ReportQuery{Until: midnight.Add(Retention), Step: time.Hour, All: true})
+		u := newReportBuilder(ReportQuery{Until: midnight.Add(Retention), Step: time.Hour, All: true})
 		var last time.Time
-		for s := range decode(slices.Concat(data, frame(data), encode(quietMinute(7))), everything) {
+		for s := range decodeRecords(slices.Concat(data, addRecordHeader(data), encodeSample(quietMinute(7))), selectAllRows) {
 			last = s.end
 			u.add(s)
 		}
@@ -236,9 +236,9 @@ func BenchmarkWeek(b *testing.B) {
 				m.Report(b.Context(), q)
 			}
 			size := 0
-			hours, _ := m.archive.hours()
+			hours, _ := m.archive.listHours()
 			for _, hour := range hours {
-				size += len(m.archive.segment(hour))
+				size += len(m.archive.readSegment(hour))
 			}
 			b.ReportMetric(float64(size)/1e6, "MB")
 			b.ReportMetric(1000*storing.Seconds()/float64(minutes), "ms/stored-minute")

@@ -10,8 +10,8 @@ import (
 	"github.com/isonomia-mesh/isonomia/node/api"
 )
 
-// Join combines State with the readings of nodes, and the reasons why others gave none. Both are by node id. A node
-// is believed only about its own instances.
+// Join combines State with the nodes' readings into the cluster's current usage. readings, and missing (why a node gave none), are keyed by node id.
+// A node is trusted only about its own instances.
 func Join(s *state.State, readings map[string]Reading, missing map[string]string, shown func(system string) bool) api.Usage {
 	out := api.Usage{Nodes: []api.NodeUsage{}, Instances: []api.InstanceUsage{}}
 	var sites []Site
@@ -21,7 +21,7 @@ func Join(s *state.State, readings map[string]Reading, missing map[string]string
 		}
 		out.Nodes = append(out.Nodes, api.NodeUsage{Node: n.Name, Capacity: Capacity(n), Reserved: Reserved(s, id), Used: readings[id].Used, Missing: missing[id],
 			Limit: readings[id].Limit, Stalls: readings[id].Stalls})
-		out.Others = append(out.Others, shownConsumers(readings[id].Others, n.Name, shown)...)
+		out.Others = append(out.Others, visibleConsumers(readings[id].Others, n.Name, shown)...)
 		sites = append(sites, readings[id].Sites...)
 		newest := Newest(s, id)
 		for key, r := range s.Instances.Refs(id + "/") {
@@ -48,13 +48,13 @@ func Join(s *state.State, readings map[string]Reading, missing map[string]string
 	return out
 }
 
-// JoinReports is Join for the past.
+// JoinReports combines the nodes' reports about past usage, as Join does for current usage.
 func JoinReports(s *state.State, q ReportQuery, reports map[string]Report, missing map[string]string) api.UsageReport {
 	out := api.UsageReport{Since: q.Since, Until: q.Until, StepSeconds: int64(q.Step.Seconds()), Nodes: []api.NodeReport{}, Consumers: []api.ConsumerUsage{}}
 	var sites []Site
 	for id, r := range reports {
 		out.Nodes = append(out.Nodes, api.NodeReport{Node: s.NodeName(id), Periods: append([]api.UsagePeriod{}, r.Periods...)})
-		out.Consumers = append(out.Consumers, shownConsumers(r.Consumers, s.NodeName(id), q.shows)...)
+		out.Consumers = append(out.Consumers, visibleConsumers(r.Consumers, s.NodeName(id), q.isSystemVisible)...)
 		sites = append(sites, r.Sites...)
 	}
 	for id, why := range missing {
@@ -62,11 +62,11 @@ func JoinReports(s *state.State, q ReportQuery, reports map[string]Report, missi
 	}
 	slices.SortFunc(out.Nodes, func(a, b api.NodeReport) int { return cmp.Compare(a.Node, b.Node) })
 	slices.SortStableFunc(out.Consumers, func(a, b api.ConsumerUsage) int { return cmp.Compare(a.Node, b.Node) })
-	out.Sites = joinSites(sites, q.shows)
+	out.Sites = joinSites(sites, q.isSystemVisible)
 	return out
 }
 
-func shownConsumers(all []api.ConsumerUsage, node string, shown func(system string) bool) (out []api.ConsumerUsage) {
+func visibleConsumers(all []api.ConsumerUsage, node string, shown func(system string) bool) (out []api.ConsumerUsage) {
 	for _, c := range all {
 		if c.System == "" || shown(c.System) {
 			c.Node = node
@@ -76,9 +76,9 @@ func shownConsumers(all []api.ConsumerUsage, node string, shown func(system stri
 	return out
 }
 
-// joinSites adds up what has arrived at different nodes.
+// joinSites sums the request statistics of all nodes by service.
 func joinSites(all []Site, shown func(system string) bool) []api.SiteUsage {
-	sums := map[subject]Histogram{}
+	sums := map[usageSubject]Histogram{}
 	for _, site := range all {
 		if shown(site.System) {
 			site.add(sums[site.subject()])
@@ -86,13 +86,13 @@ func joinSites(all []Site, shown func(system string) bool) []api.SiteUsage {
 		}
 	}
 	out := []api.SiteUsage{}
-	for _, who := range slices.SortedFunc(maps.Keys(sums), subject.compare) {
+	for _, who := range slices.SortedFunc(maps.Keys(sums), usageSubject.compare) {
 		out = append(out, api.SiteUsage{System: who.System, Service: who.Name, Responses: sums[who].responses()})
 	}
 	return out
 }
 
-// Newest returns the newest instance of each service on a node, and of siblings the first.
+// Newest returns the newest instance of each service on a node. If the node runs several copies of a service, it returns the first.
 func Newest(s *state.State, node string) map[Service]*state.Instance {
 	newest := map[Service]*state.Instance{}
 	for _, r := range s.Instances.Refs(node + "/") {
@@ -103,7 +103,7 @@ func Newest(s *state.State, node string) map[Service]*state.Instance {
 	return newest
 }
 
-// ReservedWith returns what an instance and its siblings need together.
+// ReservedWith returns the resources that r and the other copies of its service on the same node reserve together.
 func ReservedWith(s *state.State, r *state.Instance) api.Resources {
 	if !r.PerNode {
 		return Amounts(r.Needs)
@@ -119,7 +119,7 @@ func ReservedWith(s *state.State, r *state.Instance) api.Resources {
 	return Amounts(sum)
 }
 
-// Capacity returns what a node has announced, which is what placement divides.
+// Capacity returns the resources that a node has announced, which placement allocates from.
 func Capacity(n state.Node) api.Resources {
 	has := map[string]int64{}
 	for _, name := range []string{state.AttrCores, state.AttrMemory, state.AttrDisk} {
@@ -130,7 +130,7 @@ func Capacity(n state.Node) api.Resources {
 	return Amounts(has)
 }
 
-// Reserved returns what the instances on a node need, as placement counts it.
+// Reserved returns the resources that the instances on a node reserve, as placement counts them.
 func Reserved(s *state.State, node string) api.Resources {
 	sum := map[string]int64{state.AttrCores: 0, state.AttrMemory: 0, state.AttrDisk: 0}
 	for _, r := range s.Instances.Refs(node + "/") {
@@ -144,7 +144,7 @@ func Reserved(s *state.State, node string) api.Resources {
 	return Amounts(sum)
 }
 
-// Amounts converts resources as State has them.
+// Amounts converts resource amounts from State's unit, thousandths, to api.Resources.
 func Amounts(thousandths map[string]int64) api.Resources {
 	of := func(name string) *float64 {
 		if n, ok := thousandths[name]; ok {

@@ -7,44 +7,46 @@ import (
 	"github.com/isonomia-mesh/isonomia/internal/net/accesslog"
 )
 
-// measure is something that is measured. Its number is stored: add new ones at the end.
+// measure identifies a measured quantity, such as CPU time. Its number is stored on disk, so add new ones at the end.
 type measure int
 
 const (
-	cpu    measure = iota // seconds
-	memory                // bytes, at the end
-	peak                  // of memory
-	diskIO                // bytes
-	connections
-	received
-	sent
-	kills
-	disk     // bytes taken, at the end
-	cpuStall // seconds, like the next three
+	cpuSeconds      measure = iota // CPU time in seconds
+	memoryBytes                    // bytes in use at the end of the sample
+	peakMemoryBytes                // highest memory use, in bytes
+	diskIOBytes                    // bytes read and written
+	connectionCount
+	receivedBytes
+	sentBytes
+	oomKills
+	diskUsedBytes // bytes of disk space in use at the end of the sample
+	cpuStall      // seconds; the next three measures are too
 	memoryStall
 	diskStall
-	steal
-	failed   // requests
-	waited   // seconds, by all requests
-	answered // requests within the first of accesslog.LatencyBounds; the other buckets follow
-	measures = answered + buckets
+	cpuSteal
+	failedRequests     // number of failed requests
+	latencySum         // seconds until the response began, summed over all requests
+	firstLatencyBucket // requests within the first of accesslog.LatencyBounds; the other buckets follow
+	numMeasures        = firstLatencyBucket + numLatencyBuckets
 )
 
-const buckets = 13
+const numLatencyBuckets = 13
 
-var _ [buckets]uint64 = accesslog.SiteStats{}.Latency // other buckets need another version of records
+var _ [numLatencyBuckets]uint64 = accesslog.SiteStats{}.Latency // compile-time check: changing the buckets needs a new record version
 
-var stallMeasures = [...]measure{cpuStall, memoryStall, diskStall, steal}
+var stallMeasures = [...]measure{cpuStall, memoryStall, diskStall, cpuSteal}
 
-// isLevel reports whether a measure describes a moment. The others add up over time.
-func (m measure) isLevel() bool { return m == memory || m == peak || m == disk }
+// isGauge reports whether a measure is a value at one moment. The other measures are counters that accumulate over time.
+func (m measure) isGauge() bool {
+	return m == memoryBytes || m == peakMemoryBytes || m == diskUsedBytes
+}
 
-// figures has NaN for what is not known, so that no rate is computed from it.
-type figures [measures]float64
+// measureValues holds one value for each measure. Unknown values are NaN, so that no rate is computed from them.
+type measureValues [numMeasures]float64
 
 var (
-	nan     = math.NaN()
-	unknown = func() (f figures) {
+	nan           = math.NaN()
+	unknownValues = func() (f measureValues) {
 		for m := range f {
 			f[m] = nan
 		}
@@ -52,36 +54,36 @@ var (
 	}()
 )
 
-func (f *figures) has(m measure) bool { return !math.IsNaN(f[m]) }
+func (f *measureValues) has(m measure) bool { return !math.IsNaN(f[m]) }
 
-func (f *figures) orZero(m measure) float64 {
+func (f *measureValues) orZero(m measure) float64 {
 	if f.has(m) {
 		return f[m]
 	}
 	return 0
 }
 
-func (f *figures) add(m measure, v float64) {
+func (f *measureValues) add(m measure, v float64) {
 	if !math.IsNaN(v) {
 		f[m] = f.orZero(m) + v
 	}
 }
 
-// addAll adds what another has used at the same time.
-func (f *figures) addAll(other *figures) {
-	for m := range measures {
+// addAll adds the values of another consumer for the same period.
+func (f *measureValues) addAll(other *measureValues) {
+	for m := range numMeasures {
 		f.add(m, other[m])
 	}
 }
 
-// extend adds what was used afterwards.
-func (f *figures) extend(later *figures) {
-	for m := range measures {
+// extend merges in the values of the following period: counters are summed, the peak is the maximum, and gauges take the later value.
+func (f *measureValues) extend(later *measureValues) {
+	for m := range numMeasures {
 		switch {
 		case !later.has(m):
-		case m == peak:
+		case m == peakMemoryBytes:
 			f[m] = max(f.orZero(m), later[m])
-		case m.isLevel():
+		case m.isGauge():
 			f[m] = later[m]
 		default:
 			f.add(m, later[m])
@@ -89,33 +91,33 @@ func (f *figures) extend(later *figures) {
 	}
 }
 
-// since returns the increases of the totals, and the levels as they are.
-func (f figures) since(before figures) figures {
-	for m := range measures {
-		if !m.isLevel() {
+// since returns how much the counters have grown since before. Gauges are returned unchanged.
+func (f measureValues) since(before measureValues) measureValues {
+	for m := range numMeasures {
+		if !m.isGauge() {
 			f[m] = max(0, f[m]-before[m])
 		}
 	}
 	return f
 }
 
-// divided leaves the levels as they are.
-func (f figures) divided(by float64) figures {
-	for m := range measures {
-		if !m.isLevel() {
+// divideCounters divides all counters by a number. Gauges are returned unchanged.
+func (f measureValues) divideCounters(by float64) measureValues {
+	for m := range numMeasures {
+		if !m.isGauge() {
 			f[m] /= by
 		}
 	}
 	return f
 }
 
-// per turns increases into rates.
-func (f figures) per(span time.Duration) figures {
-	return f.divided(max(span, time.Millisecond).Seconds())
+// perSecond converts the counters' increases during span into rates per second.
+func (f measureValues) perSecond(span time.Duration) measureValues {
+	return f.divideCounters(max(span, time.Millisecond).Seconds())
 }
 
-// known returns nil for NaN. It drops digits that only lengthen an answer.
-func known(v float64) *float64 {
+// roundedOrNil returns v rounded to four decimals, to keep API responses short. It returns nil for NaN and infinity.
+func roundedOrNil(v float64) *float64 {
 	if math.IsNaN(v) || math.IsInf(v, 0) {
 		return nil
 	}

@@ -10,40 +10,43 @@ import (
 
 const stepsInMinute = int(time.Minute / Step)
 
-// history adds measurements up to steps and minutes. Steps are numbered on the monotonic clock, from a round time of day.
-type history struct {
+// recentHistory aggregates measurements into steps of 15 seconds (Step) and into minutes. Steps are numbered on the monotonic clock, from the start
+// of a minute.
+type recentHistory struct {
 	origin       time.Time
-	number       int          // of the last closed step
-	step, minute sample       // both still open
-	closed       []closedStep // those of the last hour, the oldest first
+	number       int            // number of the last finished step
+	step, minute usageSample    // the current, unfinished step and minute
+	closed       []finishedStep // the finished steps of the last hour, oldest first
 }
 
-type closedStep struct {
+type finishedStep struct {
 	number int
 	record []byte
 	stalls health.Stalls
 }
 
-func newHistory(now time.Time) *history {
-	h := &history{origin: now.Add(-now.Sub(now.Truncate(time.Minute))), step: newSample(), minute: newSample()}
+func newRecentHistory(now time.Time) *recentHistory {
+	h := &recentHistory{origin: now.Add(-now.Sub(now.Truncate(time.Minute))), step: newSample(), minute: newSample()}
 	h.number = int(now.Sub(h.origin) / Step)
 	return h
 }
 
-// due returns when the open step ends.
-func (h *history) due() time.Time { return h.origin.Add(time.Duration(h.number+1) * Step) }
+// currentStepEnd returns when the unfinished step ends.
+func (h *recentHistory) currentStepEnd() time.Time {
+	return h.origin.Add(time.Duration(h.number+1) * Step)
+}
 
-// add takes a measurement, and returns the minute that it completes, or an empty sample. A step has all of its measurements,
-// however often somebody has asked for one.
-func (h *history) add(s sample) (minute sample) {
+// add merges in a measurement. If that completes a minute, it returns the minute's sample, and otherwise an empty one. A step sums all of its
+// measurements, however many were requested.
+func (h *recentHistory) add(s usageSample) (minute usageSample) {
 	h.step.extend(s)
 	h.minute.extend(s)
 	number := int(s.end.Sub(h.origin) / Step)
 	if number <= h.number {
-		return sample{}
+		return usageSample{}
 	}
-	h.closed = slices.DeleteFunc(h.closed, func(c closedStep) bool { return c.number <= number-Points })
-	h.closed = append(h.closed, closedStep{number, encode(h.step), h.step.stalls()})
+	h.closed = slices.DeleteFunc(h.closed, func(c finishedStep) bool { return c.number <= number-Points })
+	h.closed = append(h.closed, finishedStep{number, encodeSample(h.step), h.step.stalls()})
 	h.step = newSample()
 	if number/stepsInMinute > h.number/stepsInMinute {
 		minute = h.closeMinute()
@@ -52,18 +55,18 @@ func (h *history) add(s sample) (minute sample) {
 	return minute
 }
 
-func (h *history) closeMinute() sample {
+func (h *recentHistory) closeMinute() usageSample {
 	minute := h.minute
 	h.minute = newSample()
 	return minute
 }
 
-// lastMinute returns the open step together with those of the minute before it.
-func (h *history) lastMinute() sample {
+// lastMinute returns the sum of the unfinished step and the steps of the minute before it.
+func (h *recentHistory) lastMinute() usageSample {
 	all := newSample()
 	for _, c := range h.closed {
 		if c.number > h.number-stepsInMinute {
-			for s := range decode(c.record, everything) {
+			for s := range decodeRecords(c.record, selectAllRows) {
 				all.extend(s)
 			}
 		}
@@ -72,8 +75,8 @@ func (h *history) lastMinute() sample {
 	return all
 }
 
-// stalls returns those of health.PressureSpan, the newest first.
-func (h *history) stalls() (stalls []health.Stalls) {
+// recentStalls returns the resource stalls of each step within health.PressureSpan, newest first.
+func (h *recentHistory) recentStalls() (stalls []health.Stalls) {
 	for _, c := range slices.Backward(h.closed) {
 		if c.number > h.number-int(health.PressureSpan/Step) {
 			stalls = append(stalls, c.stalls)
@@ -82,10 +85,10 @@ func (h *history) stalls() (stalls []health.Stalls) {
 	return stalls
 }
 
-// until returns the hour that ends with the step nearest to a time.
-func (h *history) until(name Service, end time.Time) (out api.UsageSeries) {
+// seriesEndingAt returns one hour of a service's usage, ending with the step nearest to end.
+func (h *recentHistory) seriesEndingAt(name Service, end time.Time) (out api.UsageSeries) {
 	first := int(end.Sub(h.origin).Round(Step)/Step) + 1 - Points
-	lists := map[measure]*[]*float64{cpu: &out.CPU, memory: &out.Memory, disk: &out.Disk, connections: &out.Connections, received: &out.Received, sent: &out.Sent}
+	lists := map[measure]*[]*float64{cpuSeconds: &out.CPU, memoryBytes: &out.Memory, diskUsedBytes: &out.Disk, connectionCount: &out.Connections, receivedBytes: &out.Received, sentBytes: &out.Sent}
 	for _, c := range h.closed {
 		if c.number < first || c.number >= first+Points {
 			continue
@@ -98,20 +101,20 @@ func (h *history) until(name Service, end time.Time) (out api.UsageSeries) {
 			if *list == nil {
 				*list = make([]*float64, Points)
 			}
-			(*list)[c.number-first] = known(rates[m])
+			(*list)[c.number-first] = roundedOrNil(rates[m])
 		}
 	}
 	return out
 }
 
-func (c closedStep) rates(of subject) figures {
-	for s := range decode(c.record, func(who subject) (subject, bool) { return who, who == of }) {
+func (c finishedStep) rates(of usageSubject) measureValues {
+	for s := range decodeRecords(c.record, func(who usageSubject) (usageSubject, bool) { return who, who == of }) {
 		return s.rates(of)
 	}
-	return unknown
+	return unknownValues
 }
 
-// Fits reports whether the answer of a node has values, and as many in each list as there are Times.
+// Fits reports whether a node's usage series has any values, and whether each non-empty list has exactly Points of them.
 func Fits(s api.UsageSeries) (fits bool) {
 	for _, values := range [][]*float64{s.CPU, s.Memory, s.Disk, s.Connections, s.Received, s.Sent} {
 		if len(values) > 0 && len(values) != Points {

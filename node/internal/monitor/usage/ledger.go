@@ -11,125 +11,126 @@ import (
 	"github.com/isonomia-mesh/isonomia/node/api"
 )
 
-// Counters are the raw figures of a node's instances.
+// Counters are the raw resource counters of the programs on a node.
 type Counters struct {
-	Measured bool // the keeper has given Starts and Traffic
+	Measured bool // the keeper has answered, so Starts and Traffic are valid
 	Starts   []Start
 	Traffic  map[int]api.Traffic // by port
-	Restarts map[string]int      // by instance
-	Kills    []health.Kill       // all of the last health.PressureSpan, the newest first
-	Own      []int               // the process ids of keeper and proxy; 0: none runs
+	Restarts map[string]int      // by instance key
+	Kills    []health.Kill       // the out-of-memory kills of the last health.PressureSpan, newest first
+	Own      []int               // process ids of the keeper and the proxy; 0 for one that is not running
 }
 
-// Start is one run of a program: of an instance, a replica, a one-off, a build, a verification or a drill.
+// Start has the resource counters of one run of a program: an instance, a replica, a one-off command, a build, a verification or a restore drill.
 type Start struct {
 	ID, Instance string
 	CPU          time.Duration
-	Memory       int64 // 0: not known
+	Memory       int64 // bytes; 0 if unknown
 	Swapped      int64
 	IO           int64 // bytes read from and written to disks
 
-	// These say whose it is, if State has no such Instance.
-	Work            health.Work // "": a service's
+	// Work, System and Service identify the owner if State has no such Instance.
+	Work            health.Work // empty for a service
 	System, Service string
 
-	Throttled     time.Duration // by its own quota
+	Throttled     time.Duration // time throttled by its own CPU quota
 	CPUStall      time.Duration
 	MemoryStall   time.Duration
-	AtMemoryLimit bool // its own
+	AtMemoryLimit bool // it has reached its own memory limit
 }
 
-// Service names a service.
+// Service identifies a service by its system and name.
 type Service struct {
 	System string `json:"system"`
 	Name   string `json:"name"`
 }
 
-// Reading is what a node says of itself. Rates are averages since the measurement before.
+// Reading is a node's current resource usage. Rates are averages since the previous measurement.
 type Reading struct {
 	Used      api.Resources       `json:"used"`
-	Instances map[string]Instance `json:"instances"` // by key
+	Instances map[string]Instance `json:"instances"` // by instance key
 	Limit     api.Resources       `json:"limit,omitzero"`
-	Others    []api.ConsumerUsage `json:"others,omitempty"` // than instances
-	Stalls    api.Stalls          `json:"stalls,omitzero"`  // of the last minute, like Sites
+	Others    []api.ConsumerUsage `json:"others,omitempty"` // the consumers that are not instances, such as builds
+	Stalls    api.Stalls          `json:"stalls,omitzero"`  // Stalls and Sites cover the last minute
 	Sites     []Site              `json:"sites,omitempty"`
 
 	StallSeconds api.Stalls         `json:"-"` // since the agent started
-	CPUSeconds   *float64           `json:"-"` // of the machine, since its boot
+	CPUSeconds   *float64           `json:"-"` // of the whole machine, since it booted
 	Services     map[Service]Totals `json:"-"`
 }
 
-// Instance is what an instance uses.
+// Instance is the current resource usage of one service instance.
 type Instance struct {
 	Used     api.Resources    `json:"used"`
 	Restarts *int             `json:"restarts,omitempty"`
-	Traffic  *api.TrafficRate `json:"traffic,omitempty"` // of its service on the node
+	Traffic  *api.TrafficRate `json:"traffic,omitempty"` // of all instances of its service on this node
 }
 
-// Totals are the present memory of a service on a node, and its counts since the agent started. Nil is not known.
+// Totals has the current memory use of a service on a node, and its counters since the agent started. A nil field is unknown.
 type Totals struct {
 	Memory, CPUSeconds, Connections, Received, Sent *float64
 	Restarts                                        int
 }
 
-// ledger turns Counters into totals and rates. It reads no clock and does no I/O.
-type ledger struct {
+// usageLedger turns successive Counters into totals and rates. It reads no clock and does no I/O.
+type usageLedger struct {
 	node      string
 	began, at time.Time
-	span      time.Duration // between the last two measurements
-	// unbroken is how many measurements in a row the keeper has answered. Its very first answer is only a base.
-	unbroken int
-	based    bool
+	span      time.Duration // time between the last two measurements
+	// answeredInARow counts the consecutive measurements that the keeper has answered. Its very first answer serves only as a baseline.
+	answeredInARow int
+	hasBaseline    bool
 
-	heard time.Time // the keeper's last answer
+	keeperAnsweredAt time.Time // when the keeper last answered
 
-	machine      machine
-	machineTotal figures       // since the agent started
-	last         sample        // all of the last measurement
-	others       rows          // its consumers that are no instances
-	kills        []health.Kill // with their ages when they were heard
-	services     map[Service]*account
-	instances    map[string]*instance
-	starts       map[string]lastStart
+	machine      machineCounters
+	machineTotal measureValues // since the agent started
+	last         usageSample   // the complete last measurement
+	others       usageRows     // the consumers in the last measurement that are not instances
+	kills        []health.Kill // out-of-memory kills; their ages are relative to the keeper's last answer
+	services     map[Service]*serviceAccount
+	instances    map[string]*instanceAccount
+	starts       map[string]lastSeenStart
 	ports        map[int]api.Traffic
 }
 
-// account is what a service has used on this node. It outlasts the service's instances.
-type account struct {
+// serviceAccount accumulates what a service has used on this node, across the replacement of its instances.
+type serviceAccount struct {
 	seen     time.Time
-	total    figures
-	last     figures // increases and levels of the last measurement
+	total    measureValues
+	last     measureValues // counter increases and gauges of the last measurement
 	restarts int
 }
 
-type instance struct {
+type instanceAccount struct {
 	seen     time.Time
-	account  *account
-	last     figures
-	restarts int // -1: not known
+	account  *serviceAccount
+	last     measureValues
+	restarts int // -1 if unknown
 }
 
-type lastStart struct {
+type lastSeenStart struct {
 	seen time.Time
 	Start
 }
 
-// forgetStart is how long a start is remembered that the keeper has not mentioned. If it came back as a new one, all its time would count again.
-const forgetStart = time.Minute
+// startRetention is how long a program run is remembered after the keeper last reported it. If it reappeared as a new run, all its CPU time would
+// count again.
+const startRetention = time.Minute
 
-func newLedger(node string, now time.Time) *ledger {
-	return &ledger{node: node, began: now, at: now, heard: now, machine: machine{totals: unknown}, machineTotal: unknown,
-		services: map[Service]*account{}, instances: map[string]*instance{}, starts: map[string]lastStart{}, ports: map[int]api.Traffic{}}
+func newUsageLedger(node string, now time.Time) *usageLedger {
+	return &usageLedger{node: node, began: now, at: now, keeperAnsweredAt: now, machine: machineCounters{totals: unknownValues}, machineTotal: unknownValues,
+		services: map[Service]*serviceAccount{}, instances: map[string]*instanceAccount{}, starts: map[string]lastSeenStart{}, ports: map[int]api.Traffic{}}
 }
 
-func (l *ledger) add(s *state.State, c Counters, m machine, now time.Time) {
+func (l *usageLedger) add(s *state.State, c Counters, m machineCounters, now time.Time) {
 	l.span = now.Sub(l.at)
 	l.at = now
-	l.others = rows{}
-	l.last = sample{now, l.span, rows{}}
-	owners := make(map[int]*account, len(l.ports))
+	l.others = usageRows{}
+	l.last = usageSample{now, l.span, usageRows{}}
+	owners := make(map[int]*serviceAccount, len(l.ports))
 	for key, r := range s.Instances.Refs(l.node + "/") {
-		in := l.open(r)
+		in := l.beginInstance(r)
 		if n, observed := c.Restarts[key]; observed && r.Phase == state.Active {
 			in.countRestarts(n, r.At.After(l.began))
 		}
@@ -139,84 +140,84 @@ func (l *ledger) add(s *state.State, c Counters, m machine, now time.Time) {
 			}
 		}
 	}
-	var w waits
+	var w programWaits
 	if c.Measured {
 		w = l.addStarts(c.Starts)
 		l.addKills(c.Kills)
 		l.addTraffic(c.Traffic, owners)
-		l.based, l.unbroken = true, l.unbroken+1
+		l.hasBaseline, l.answeredInARow = true, l.answeredInARow+1
 	} else {
-		l.unbroken = 0
+		l.answeredInARow = 0
 	}
-	maps.DeleteFunc(l.instances, func(_ string, in *instance) bool { return !in.seen.Equal(now) })
-	maps.DeleteFunc(l.services, func(_ Service, a *account) bool { return !a.seen.Equal(now) })
-	l.sumUp(m, w)
+	maps.DeleteFunc(l.instances, func(_ string, in *instanceAccount) bool { return !in.seen.Equal(now) })
+	maps.DeleteFunc(l.services, func(_ Service, a *serviceAccount) bool { return !a.seen.Equal(now) })
+	l.completeSample(m, w)
 }
 
-// sumUp completes the last sample: the consumers, the machine, and the rest that the consumers do not explain.
-func (l *ledger) sumUp(m machine, w waits) {
+// completeSample fills in the last sample: each consumer, the whole machine, and the remainder, which is attributed to foreign programs.
+func (l *usageLedger) completeSample(m machineCounters, w programWaits) {
 	for name, a := range l.services {
-		l.last.of(name.subject()).addAll(new(l.increases(a.last)))
+		l.last.getOrCreate(name.subject()).addAll(new(l.validIncreases(a.last)))
 	}
 	for who, f := range l.others {
-		*f = l.increases(*f)
-		l.last.of(who).addAll(f)
+		*f = l.validIncreases(*f)
+		l.last.getOrCreate(who).addAll(f)
 	}
-	consumed := l.last.consumed()
+	consumed := l.last.sumOfConsumers()
 	whole := m.since(l.machine, l.span, w)
-	if !m.shared && l.unbroken > 0 {
-		for _, used := range []measure{cpu, memory, diskIO} {
-			l.others.of(foreign)[used] = max(0, whole[used]-consumed[used])
+	if !m.shared && l.answeredInARow > 0 {
+		for _, used := range []measure{cpuSeconds, memoryBytes, diskIOBytes} {
+			l.others.getOrCreate(foreignProcesses)[used] = max(0, whole[used]-consumed[used])
 		}
-		l.last.rows[foreign] = l.others[foreign]
+		l.last.usageRows[foreignProcesses] = l.others[foreignProcesses]
 	}
-	if m.cores.Group != "" && !whole.has(cpu) {
-		whole[cpu] = consumed[cpu]
+	if m.cores.Group != "" && !whole.has(cpuSeconds) {
+		whole[cpuSeconds] = consumed[cpuSeconds]
 	}
-	l.last.rows[wholeMachine] = &whole
-	for _, f := range l.last.rows {
-		if f.has(memory) {
-			f[peak] = max(f.orZero(peak), f[memory])
+	l.last.usageRows[wholeMachine] = &whole
+	for _, f := range l.last.usageRows {
+		if f.has(memoryBytes) {
+			f[peakMemoryBytes] = max(f.orZero(peakMemoryBytes), f[memoryBytes])
 		}
 	}
-	for who, f := range l.last.rows {
-		if isVictim := who != wholeMachine && f.has(kills); isVictim && whole.has(memory) { // its peak lay between two measurements
-			whole[peak] = max(whole[peak], min(m.memory.Amount, whole[memory]+f[peak]-f.orZero(memory)))
+	for who, f := range l.last.usageRows {
+		if isVictim := who != wholeMachine && f.has(oomKills); isVictim && whole.has(memoryBytes) { // the killed process peaked between two measurements
+			whole[peakMemoryBytes] = max(whole[peakMemoryBytes], min(m.memory.Amount, whole[memoryBytes]+f[peakMemoryBytes]-f.orZero(memoryBytes)))
 		}
 	}
 	l.machine = m
 	l.machineTotal.extend(&whole)
 }
 
-// addKills books the new ones. A victim may have grown and died between two measurements, so its size counts as a peak.
-func (l *ledger) addKills(all []health.Kill) {
+// addKills records the new out-of-memory kills. A victim may have grown and died between two measurements, so its size counts as a memory peak.
+func (l *usageLedger) addKills(all []health.Kill) {
 	for _, k := range all {
-		if k.Age < l.at.Sub(l.heard) {
-			f := l.last.of(subject{cmp.Or(k.Victim.Work, health.ForeignWork), Service{k.Victim.System, k.Victim.Service}})
-			f.add(kills, float64(max(k.Processes, 1)))
-			f[peak] = max(f.orZero(peak), float64(max(k.Victim.Memory, k.Limit)))
+		if k.Age < l.at.Sub(l.keeperAnsweredAt) {
+			f := l.last.getOrCreate(usageSubject{cmp.Or(k.Victim.Work, health.ForeignWork), Service{k.Victim.System, k.Victim.Service}})
+			f.add(oomKills, float64(max(k.Processes, 1)))
+			f[peakMemoryBytes] = max(f.orZero(peakMemoryBytes), float64(max(k.Victim.Memory, k.Limit)))
 		}
 	}
 	l.kills = all
-	l.heard = l.at
+	l.keeperAnsweredAt = l.at
 }
 
-// open readies the entries of an instance and its service for a measurement.
-func (l *ledger) open(r *state.Instance) *instance {
+// beginInstance creates or resets the entries of an instance and its service for a new measurement.
+func (l *usageLedger) beginInstance(r *state.Instance) *instanceAccount {
 	name := Service{r.System, r.Service}
 	if l.services[name] == nil {
-		l.services[name] = &account{total: unknown}
+		l.services[name] = &serviceAccount{total: unknownValues}
 	}
 	if l.instances[r.Key] == nil {
-		l.instances[r.Key] = &instance{account: l.services[name], restarts: -1}
+		l.instances[r.Key] = &instanceAccount{account: l.services[name], restarts: -1}
 	}
 	in := l.instances[r.Key]
-	in.seen, in.last, in.account.seen, in.account.last = l.at, unknown, l.at, unknown
+	in.seen, in.last, in.account.seen, in.account.last = l.at, unknownValues, l.at, unknownValues
 	return in
 }
 
-// countRestarts takes an instance's own count, which begins anew whenever it becomes active.
-func (in *instance) countRestarts(n int, youngerThanAgent bool) {
+// countRestarts adds new restarts to the service's total. n is the instance's own count, which restarts at zero whenever it becomes active.
+func (in *instanceAccount) countRestarts(n int, youngerThanAgent bool) {
 	switch {
 	case in.restarts >= 0 && n >= in.restarts:
 		in.account.restarts += n - in.restarts
@@ -226,20 +227,20 @@ func (in *instance) countRestarts(n int, youngerThanAgent bool) {
 	in.restarts = n
 }
 
-// count books the increase of a counter.
-func (l *ledger) count(a *account, m measure, before, now float64) {
-	more := max(0, now-before) // it falls if a new keeper resumes from saved counts
-	if !l.based {
+// addIncrease adds the growth of a counter to a service's account.
+func (l *usageLedger) addIncrease(a *serviceAccount, m measure, before, now float64) {
+	more := max(0, now-before) // a counter can fall if a new keeper resumes from saved counts
+	if !l.hasBaseline {
 		more = 0
 	}
 	a.total.add(m, more)
 	a.last.add(m, more)
 }
 
-func (l *ledger) addStarts(starts []Start) (w waits) {
+func (l *usageLedger) addStarts(starts []Start) (w programWaits) {
 	for _, st := range starts {
 		before := l.starts[st.ID].Start
-		if !l.based {
+		if !l.hasBaseline {
 			before = st
 		}
 		w.add(before, st)
@@ -247,81 +248,83 @@ func (l *ledger) addStarts(starts []Start) (w waits) {
 		if in := l.instances[st.Instance]; in != nil {
 			in.last.addAll(&used)
 			in.account.last.addAll(&used)
-			in.account.total.add(cpu, used[cpu])
+			in.account.total.add(cpuSeconds, used[cpuSeconds])
 		} else {
-			l.others.of(subject{cmp.Or(st.Work, health.ServiceWork), Service{st.System, st.Service}}).addAll(&used)
+			l.others.getOrCreate(usageSubject{cmp.Or(st.Work, health.ServiceWork), Service{st.System, st.Service}}).addAll(&used)
 		}
-		l.starts[st.ID] = lastStart{l.at, st}
+		l.starts[st.ID] = lastSeenStart{l.at, st}
 	}
-	maps.DeleteFunc(l.starts, func(_ string, st lastStart) bool { return l.at.Sub(st.seen) > forgetStart })
+	maps.DeleteFunc(l.starts, func(_ string, st lastSeenStart) bool { return l.at.Sub(st.seen) > startRetention })
 	return w
 }
 
-func (st Start) since(before Start) figures {
-	f := unknown
-	f[cpu] = max(0, st.CPU-before.CPU).Seconds() // it falls if an orphan ends outside a control group
-	f[diskIO] = float64(max(0, st.IO-before.IO))
+func (st Start) since(before Start) measureValues {
+	f := unknownValues
+	f[cpuSeconds] = max(0, st.CPU-before.CPU).Seconds() // CPU time can fall if an orphaned process exits outside a control group
+	f[diskIOBytes] = float64(max(0, st.IO-before.IO))
 	if st.Memory > 0 {
-		f[memory] = float64(st.Memory)
+		f[memoryBytes] = float64(st.Memory)
 	}
 	return f
 }
 
-func (l *ledger) addTraffic(ports map[int]api.Traffic, owners map[int]*account) {
+func (l *usageLedger) addTraffic(ports map[int]api.Traffic, owners map[int]*serviceAccount) {
 	for port, now := range ports {
 		if a, before := owners[port], l.ports[port]; a != nil {
-			l.count(a, connections, float64(before.Connections), float64(now.Connections))
-			l.count(a, received, float64(before.Received), float64(now.Received))
-			l.count(a, sent, float64(before.Sent), float64(now.Sent))
+			l.addIncrease(a, connectionCount, float64(before.Connections), float64(now.Connections))
+			l.addIncrease(a, receivedBytes, float64(before.Received), float64(now.Received))
+			l.addIncrease(a, sentBytes, float64(before.Sent), float64(now.Sent))
 		}
 	}
 	maps.DeleteFunc(l.ports, func(port int, _ api.Traffic) bool { return owners[port] == nil })
 	maps.Copy(l.ports, ports)
 }
 
-// increases drops those that follow a measurement that failed, because their span is not known.
-func (l *ledger) increases(last figures) figures {
-	if l.unbroken < 2 {
-		return last.since(unknown)
+// validIncreases marks the counter increases as unknown if the previous measurement failed, because the time that they cover is unknown.
+func (l *usageLedger) validIncreases(last measureValues) measureValues {
+	if l.answeredInARow < 2 {
+		return last.since(unknownValues)
 	}
 	return last
 }
 
-func (l *ledger) rates(last figures) figures { return l.increases(last).per(l.span) }
-
-func resources(f figures) api.Resources {
-	return api.Resources{CPU: known(f[cpu]), Memory: known(f[memory]), Disk: known(f[disk])}
+func (l *usageLedger) rates(last measureValues) measureValues {
+	return l.validIncreases(last).perSecond(l.span)
 }
 
-func (l *ledger) reading() Reading {
-	out := Reading{Used: resources(l.last.rates(wholeMachine)), CPUSeconds: l.machine.hostCPU, StallSeconds: stallsOf(l.machineTotal),
+func toAPIResources(f measureValues) api.Resources {
+	return api.Resources{CPU: roundedOrNil(f[cpuSeconds]), Memory: roundedOrNil(f[memoryBytes]), Disk: roundedOrNil(f[diskUsedBytes])}
+}
+
+func (l *usageLedger) currentReading() Reading {
+	out := Reading{Used: toAPIResources(l.last.rates(wholeMachine)), CPUSeconds: l.machine.hostCPU, StallSeconds: toAPIStalls(l.machineTotal),
 		Instances: map[string]Instance{}, Services: map[Service]Totals{}}
 	if l.machine.cores.Group != "" {
-		out.Limit.CPU = known(l.machine.cores.Amount)
+		out.Limit.CPU = roundedOrNil(l.machine.cores.Amount)
 	}
 	if l.machine.memory.Group != "" {
-		out.Limit.Memory = known(l.machine.memory.Amount)
+		out.Limit.Memory = roundedOrNil(l.machine.memory.Amount)
 	}
-	for _, who := range l.others.sorted() {
-		out.Others = append(out.Others, consumerOf(who, l.others[who], l.span))
+	for _, who := range l.others.sortedSubjects() {
+		out.Others = append(out.Others, toConsumerUsage(who, l.others[who], l.span))
 	}
 	for key, in := range l.instances {
-		i := Instance{Used: resources(l.rates(in.last))}
+		i := Instance{Used: toAPIResources(l.rates(in.last))}
 		if in.restarts >= 0 {
 			i.Restarts = new(in.restarts)
 		}
-		if r := l.rates(in.account.last); !math.IsNaN(r[connections]) {
-			i.Traffic = &api.TrafficRate{Connections: r[connections], Received: r[received], Sent: r[sent]}
+		if r := l.rates(in.account.last); !math.IsNaN(r[connectionCount]) {
+			i.Traffic = &api.TrafficRate{Connections: r[connectionCount], Received: r[receivedBytes], Sent: r[sentBytes]}
 		}
 		out.Instances[key] = i
 	}
 	for name, a := range l.services {
-		t := Totals{Memory: known(a.last[memory]), Restarts: a.restarts}
-		if l.unbroken > 0 {
-			t.CPUSeconds = known(a.total[cpu])
+		t := Totals{Memory: roundedOrNil(a.last[memoryBytes]), Restarts: a.restarts}
+		if l.answeredInARow > 0 {
+			t.CPUSeconds = roundedOrNil(a.total[cpuSeconds])
 		}
-		if !math.IsNaN(a.last[connections]) {
-			t.Connections, t.Received, t.Sent = known(a.total[connections]), known(a.total[received]), known(a.total[sent])
+		if !math.IsNaN(a.last[connectionCount]) {
+			t.Connections, t.Received, t.Sent = roundedOrNil(a.total[connectionCount]), roundedOrNil(a.total[receivedBytes]), roundedOrNil(a.total[sentBytes])
 		}
 		out.Services[name] = t
 	}

@@ -12,54 +12,55 @@ import (
 	"github.com/isonomia-mesh/isonomia/internal/linux/procfile"
 )
 
-// Tests run many nodes on one overloaded machine. With sharedVariable set, a node ignores the stalls and the other programs of
-// that machine. It ignores its control groups too, unless the value is ownGroups.
+// Tests run many nodes on one overloaded machine. If sharedMachineEnvVar is set, a node ignores that machine's stalls and other programs. It also
+// ignores its enclosing control groups, unless the value is keepCgroupsValue.
 const (
-	sharedVariable = "ISONOMIA_TEST_SHARED_MACHINE"
-	ownGroups      = "own-groups"
+	sharedMachineEnvVar = "ISONOMIA_TEST_SHARED_MACHINE"
+	keepCgroupsValue    = "own-groups"
 )
 
-// machine has the kernel's totals. For a resource that a control group around the agent limits, they are that group's.
-type machine struct {
-	totals        figures
+// machineCounters has the kernel's totals for the machine. If a control group around the agent limits a resource, that group's totals are used
+// instead.
+type machineCounters struct {
+	totals        measureValues
 	cores, memory capacity.Limit
 	throttling    cgroup.Throttling
-	hostCPU       *float64 // seconds, whatever the limits
+	hostCPU       *float64 // CPU seconds of the whole machine, regardless of any control group
 	shared        bool
 }
 
-// kernel reads a machine. What it cannot read stays unknown.
-type kernel struct {
+// kernelReader reads machineCounters from /proc and the control groups. Values that it cannot read stay unknown.
+type kernelReader struct {
 	proc                    string
 	cpuGroups, memoryGroups capacity.Groups
 	shared                  bool
 }
 
-func newKernel() kernel {
-	sharing := os.Getenv(sharedVariable)
-	k := kernel{proc: procfs.DefaultMountPoint, shared: sharing != ""}
-	if !k.shared || sharing == ownGroups {
+func newKernelReader() kernelReader {
+	sharing := os.Getenv(sharedMachineEnvVar)
+	k := kernelReader{proc: procfs.DefaultMountPoint, shared: sharing != ""}
+	if !k.shared || sharing == keepCgroupsValue {
 		k.cpuGroups = capacity.Around("cpu")
 		k.memoryGroups = capacity.Around("memory")
 	}
 	return k
 }
 
-// read takes the space of the disk as given.
-func (k kernel) read(size, free int64) machine {
-	m := machine{totals: k.readHost(), cores: k.cpuGroups.Cores(), memory: k.memoryGroups.Memory(), shared: k.shared}
-	m.hostCPU = known(m.totals[cpu])
+// read returns the machine's current counters. The caller provides the disk's size and free space.
+func (k kernelReader) read(size, free int64) machineCounters {
+	m := machineCounters{totals: k.readHost(), cores: k.cpuGroups.Cores(), memory: k.memoryGroups.Memory(), shared: k.shared}
+	m.hostCPU = roundedOrNil(m.totals[cpuSeconds])
 	if size > 0 {
-		m.totals[disk] = float64(size - free)
+		m.totals[diskUsedBytes] = float64(size - free)
 	}
 	if dir := m.cores.Group; dir != "" {
-		m.totals[cpu] = groupCPU(dir)
-		m.totals[cpuStall] = groupStall(dir, "cpu", cgroup.Some)
+		m.totals[cpuSeconds] = cgroupCPUSeconds(dir)
+		m.totals[cpuStall] = cgroupStallSeconds(dir, "cpu", cgroup.Some)
 		m.throttling = cgroup.Throttled(dir)
 	}
 	if dir := m.memory.Group; dir != "" {
-		m.totals[memory] = groupMemory(dir)
-		m.totals[memoryStall] = groupStall(dir, "memory", cgroup.Full)
+		m.totals[memoryBytes] = cgroupMemoryBytes(dir)
+		m.totals[memoryStall] = cgroupStallSeconds(dir, "memory", cgroup.Full)
 	}
 	if dir := cmp.Or(m.memory.Group, m.cores.Group); dir != "" && !k.shared {
 		if stall, ok := cgroup.Stall(dir, "io", cgroup.Full); ok {
@@ -69,26 +70,26 @@ func (k kernel) read(size, free int64) machine {
 	return m
 }
 
-func (k kernel) readHost() figures {
-	f := unknown
+func (k kernelReader) readHost() measureValues {
+	f := unknownValues
 	proc, err := procfs.NewFS(k.proc)
 	if err != nil {
 		return f
 	}
 	if stat, err := proc.Stat(); err == nil {
 		all := stat.CPUTotal
-		f[cpu] = all.User + all.Nice + all.System + all.IRQ + all.SoftIRQ
-		f[steal] = all.Steal / float64(max(1, len(stat.CPU)))
+		f[cpuSeconds] = all.User + all.Nice + all.System + all.IRQ + all.SoftIRQ
+		f[cpuSteal] = all.Steal / float64(max(1, len(stat.CPU)))
 	}
 	if info, err := proc.Meminfo(); err == nil && info.MemTotalBytes != nil && info.MemAvailableBytes != nil {
-		f[memory] = float64(*info.MemTotalBytes) - float64(*info.MemAvailableBytes)
+		f[memoryBytes] = float64(*info.MemTotalBytes) - float64(*info.MemAvailableBytes)
 	}
 	if k.shared {
-		f[steal] = nan
+		f[cpuSteal] = nan
 		return f
 	}
 	for m, resource := range map[measure]string{cpuStall: "cpu", memoryStall: "memory", diskStall: "io"} {
-		stalls, _ := proc.PSIStatsForResource(resource) // not every kernel counts them
+		stalls, _ := proc.PSIStatsForResource(resource) // not every kernel has pressure stall information
 		line := stalls.Full
 		if m == cpuStall {
 			line = stalls.Some
@@ -97,12 +98,12 @@ func (k kernel) readHost() figures {
 			f[m] = (time.Duration(line.Total) * time.Microsecond).Seconds()
 		}
 	}
-	f[diskIO] = sumOf(k.proc+"/vmstat", "pgpgin", "pgpgout") * 1024
+	f[diskIOBytes] = sumNamedValues(k.proc+"/vmstat", "pgpgin", "pgpgout") * 1024
 	return f
 }
 
-// sumOf adds up those of the named lines that a file has; NaN if it has none.
-func sumOf(path string, names ...string) float64 {
+// sumNamedValues sums the named values in a file such as /proc/vmstat. It returns NaN if the file has none of them.
+func sumNamedValues(path string, names ...string) float64 {
 	var buf [4096]byte
 	text := procfile.Read(buf[:], path)
 	var sum int64
@@ -118,23 +119,23 @@ func sumOf(path string, names ...string) float64 {
 	return float64(sum)
 }
 
-// groupCPU returns NaN in version 1, if cpuacct is mounted apart from cpu.
-func groupCPU(dir string) float64 {
+// cgroupCPUSeconds returns a control group's CPU time. It is NaN under cgroup v1 if cpuacct is mounted separately from cpu.
+func cgroupCPUSeconds(dir string) float64 {
 	if nsec, ok := procfile.Number(dir + "/cpuacct.usage"); ok {
 		return time.Duration(nsec).Seconds()
 	}
-	return sumOf(dir+"/cpu.stat", "usage_usec") / 1e6
+	return sumNamedValues(dir+"/cpu.stat", "usage_usec") / 1e6
 }
 
-// groupMemory leaves out cached files, as the machine's figure does.
-func groupMemory(dir string) float64 {
+// cgroupMemoryBytes returns a control group's memory use. Like the machine's figure, it excludes the page cache.
+func cgroupMemoryBytes(dir string) float64 {
 	if _, inVersion2 := procfile.Number(dir + "/memory.current"); inVersion2 {
-		return sumOf(dir+"/memory.stat", "anon", "shmem", "sock", "kernel_stack", "pagetables", "slab_unreclaimable")
+		return sumNamedValues(dir+"/memory.stat", "anon", "shmem", "sock", "kernel_stack", "pagetables", "slab_unreclaimable")
 	}
-	return sumOf(dir+"/memory.stat", "total_rss", "total_shmem")
+	return sumNamedValues(dir+"/memory.stat", "total_rss", "total_shmem")
 }
 
-func groupStall(dir, resource string, extent cgroup.Extent) float64 {
+func cgroupStallSeconds(dir, resource string, extent cgroup.Extent) float64 {
 	if stall, ok := cgroup.Stall(dir, resource, extent); ok {
 		return stall.Seconds()
 	}

@@ -1,7 +1,7 @@
-// Package usage measures what a node and its services use, and remembers the last week. See DESIGN.md.
+// Package usage measures the resources that a node and its services use, and keeps a week of history. See DESIGN.md.
 //
-// The counters of the kernel and the keeper begin anew with each process. The ledger adds up their increases by service,
-// from zero at the start of the agent. So a total falls only to zero, which Prometheus reads as a reset.
+// The counters of the kernel and the keeper restart with each process. This package sums their increases per service, starting from zero when the
+// agent starts. So a total can only fall to zero, which Prometheus treats as a counter reset.
 package usage
 
 import (
@@ -19,46 +19,46 @@ import (
 
 const (
 	// Step is the time between two points of the history.
-	Step          = 15 * time.Second
-	proxyPatience = 2 * time.Second
-	// Points is the length of the history.
+	Step         = 15 * time.Second
+	proxyTimeout = 2 * time.Second
+	// Points is the number of points in the history, which covers one hour.
 	Points = int(time.Hour / Step)
 
-	minSpan        = time.Second // of a rate: /proc counts in hundredths of a second
-	keeperPatience = 5 * time.Second
+	minSampleSpan = time.Second // shortest time over which a rate is computed, because /proc counts in hundredths of a second
+	keeperTimeout = 5 * time.Second
 )
 
-// Config is what a Meter needs.
+// Config holds the settings and data sources of a Meter.
 type Config struct {
-	Node    string // id
+	Node    string // this node's id
 	State   func() *state.State
 	Measure func(context.Context) Counters
 	Disk    func() (size, free int64)
-	Ingress func(context.Context) accesslog.Stats // zero without an answer
-	Dir     string                                // of the samples
+	Ingress func(context.Context) accesslog.Stats // returns the zero value if the proxy does not answer
+	Dir     string                                // directory in which the samples are stored
 	Log     *slog.Logger
 }
 
-// Meter measures once in each Step, and when it is asked.
+// Meter measures a node's resource usage once per Step, and whenever Read is called.
 type Meter struct {
 	cfg      Config
-	asked    chan struct{} // capacity 1
-	kernel   kernel
-	archive  *archive
-	pressure atomic.Pointer[datedPressure]
+	asked    chan struct{} // signals that Read wants a new measurement; capacity 1
+	kernel   kernelReader
+	archive  *sampleArchive
+	pressure atomic.Pointer[timestampedPressure]
 
-	mu       sync.Mutex // guards what follows
-	ledger   *ledger
-	sites    siteLedger
-	history  *history
+	mu       sync.Mutex // guards the fields below
+	ledger   *usageLedger
+	sites    requestLedger
+	history  *recentHistory
 	measured chan struct{} // closed after the next measurement
 }
 
-// New returns a Meter that measures nothing before Run.
+// New returns a Meter, which measures nothing until Run is called.
 func New(cfg Config) *Meter {
 	now := time.Now()
-	return &Meter{cfg: cfg, asked: make(chan struct{}, 1), kernel: newKernel(), archive: newArchive(cfg.Dir),
-		sites: siteLedger{began: now}, ledger: newLedger(cfg.Node, now), history: newHistory(now), measured: make(chan struct{})}
+	return &Meter{cfg: cfg, asked: make(chan struct{}, 1), kernel: newKernelReader(), archive: newSampleArchive(cfg.Dir),
+		sites: requestLedger{began: now}, ledger: newUsageLedger(cfg.Node, now), history: newRecentHistory(now), measured: make(chan struct{})}
 }
 
 // Run measures until ctx ends.
@@ -67,12 +67,12 @@ func (m *Meter) Run(ctx context.Context) error {
 	defer stopWriting()
 	for due := time.Now(); ctx.Err() == nil; {
 		var requests accesslog.Stats
-		if !time.Now().Before(due) { // a proxy that hangs must not delay every answer
-			requests = m.askProxy(ctx)
+		if !time.Now().Before(due) { // ask the proxy only once per step, so that a hanging proxy does not delay every Read
+			requests = m.fetchProxyStats(ctx)
 		}
 		due = m.measure(ctx, requests)
 		next := due
-		if soonest := time.Now().Add(minSpan); next.Before(soonest) {
+		if soonest := time.Now().Add(minSampleSpan); next.Before(soonest) {
 			next = soonest
 		}
 		wait.Until(ctx, next, m.asked)
@@ -83,39 +83,39 @@ func (m *Meter) Run(ctx context.Context) error {
 	return nil
 }
 
-func (m *Meter) askProxy(ctx context.Context) accesslog.Stats {
-	ctx, cancel := context.WithTimeout(ctx, proxyPatience)
+func (m *Meter) fetchProxyStats(ctx context.Context) accesslog.Stats {
+	ctx, cancel := context.WithTimeout(ctx, proxyTimeout)
 	defer cancel()
 	return m.cfg.Ingress(ctx)
 }
 
-// measure returns when the next point of the history is due.
+// measure takes one measurement, and returns when the next point of the history is due.
 func (m *Meter) measure(ctx context.Context, requests accesslog.Stats) time.Time {
-	ctx, cancel := context.WithTimeout(ctx, keeperPatience)
+	ctx, cancel := context.WithTimeout(ctx, keeperTimeout)
 	defer cancel()
 	counters := m.cfg.Measure(ctx)
-	counters.Starts = append(counters.Starts, ownStarts(counters.Own)...)
+	counters.Starts = append(counters.Starts, measureOwnProcesses(counters.Own)...)
 	machine := m.kernel.read(m.cfg.Disk())
 	s := m.cfg.State()
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	m.ledger.add(s, counters, machine, time.Now())
-	m.sites.add(requests, m.ledger.last.rows)
+	m.sites.add(requests, m.ledger.last.usageRows)
 	m.archive.add(m.history.add(m.ledger.last))
-	m.pressure.Store(pressureOf(m.ledger, m.history))
+	m.pressure.Store(computePressure(m.ledger, m.history))
 	close(m.measured)
 	m.measured = make(chan struct{})
 	select {
-	case <-m.asked: // that is answered
+	case <-m.asked: // this measurement also satisfies a pending request
 	default:
 	}
-	return m.history.due()
+	return m.history.currentStepEnd()
 }
 
-// Read measures, unless that has just been done. If ctx ends first, it returns the measurement before.
+// Read returns the current usage, measuring anew unless that was just done. If ctx ends first, it returns the previous measurement.
 func (m *Meter) Read(ctx context.Context) Reading {
 	select {
-	case <-m.refresh():
+	case <-m.requestMeasurement():
 	case <-ctx.Done():
 	}
 	m.mu.Lock()
@@ -123,18 +123,18 @@ func (m *Meter) Read(ctx context.Context) Reading {
 	if time.Since(m.ledger.at) > 2*Step {
 		return Reading{}
 	}
-	reading := m.ledger.reading()
+	reading := m.ledger.currentReading()
 	minute := m.history.lastMinute()
-	reading.Stalls = stallsOf(minute.rates(wholeMachine))
+	reading.Stalls = toAPIStalls(minute.rates(wholeMachine))
 	reading.Sites = minute.sites()
 	return reading
 }
 
-// refresh returns a channel that is closed when the ledger is up to date.
-func (m *Meter) refresh() <-chan struct{} {
+// requestMeasurement asks Run for a measurement unless the last one is fresh. The returned channel is closed when the data is up to date.
+func (m *Meter) requestMeasurement() <-chan struct{} {
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	if time.Since(m.ledger.at) < minSpan {
+	if time.Since(m.ledger.at) < minSampleSpan {
 		done := make(chan struct{})
 		close(done)
 		return done
@@ -146,22 +146,22 @@ func (m *Meter) refresh() <-chan struct{} {
 	return m.measured
 }
 
-// Query asks a node for a history. It has no time of day, because the clocks of nodes may differ.
+// Query asks a node for the last hour of usage. It uses a relative time, because the nodes' clocks may differ.
 type Query struct {
-	Of  Service       `json:"of"`  // zero: the machine
-	Ago time.Duration `json:"ago"` // of the last point
+	Of  Service       `json:"of"`  // the zero value selects the whole machine
+	Ago time.Duration `json:"ago"` // age of the last point
 }
 
-// History returns Points values of everything that was measured.
+// History returns a series of Points values for each quantity that was measured.
 func (m *Meter) History(q Query) api.UsageSeries {
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	return m.history.until(q.Of, time.Now().Add(-q.Ago))
+	return m.history.seriesEndingAt(q.Of, time.Now().Add(-q.Ago))
 }
 
-// Times returns the times of the points that nodes have recorded by now, in seconds since 1970.
+// Times returns the Unix times, in seconds, of the history points that the nodes have recorded by now.
 func Times(now time.Time) []int64 {
-	last, times := now.Add(-2*minSpan).Truncate(Step), make([]int64, Points)
+	last, times := now.Add(-2*minSampleSpan).Truncate(Step), make([]int64, Points)
 	for i := range times {
 		times[i] = last.Add(time.Duration(i+1-Points) * Step).Unix()
 	}

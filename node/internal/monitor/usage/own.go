@@ -15,18 +15,19 @@ import (
 	"github.com/isonomia-mesh/isonomia/model/health"
 )
 
-// ownStarts measures Isonomia's own processes: the given ones, the agent, and its helper programs, such as a dump.
-func ownStarts(others []int) (starts []Start) {
-	for _, pid := range slices.Concat(others, agentFamily(others)) {
-		if start, ok := readProcess(pid); ok {
+// measureOwnProcesses measures Isonomia's own processes: those in others, the agent, and the agent's helper programs, such as a database dump.
+func measureOwnProcesses(others []int) (starts []Start) {
+	for _, pid := range slices.Concat(others, agentProcessTree(others)) {
+		if start, ok := measureProcess(pid); ok {
 			starts = append(starts, start)
 		}
 	}
 	return starts
 }
 
-// agentFamily leaves out descendants with control groups of their own, by which they are measured.
-func agentFamily(except []int) []int {
+// agentProcessTree returns the PIDs of the agent and its descendants. It omits descendants with their own control groups, which are measured
+// separately.
+func agentProcessTree(except []int) []int {
 	var ownBuf, buf [4096]byte
 	family := []int{os.Getpid()}
 	ownGroups := procfile.Read(ownBuf[:], "/proc/self/cgroup")
@@ -56,12 +57,12 @@ func childrenOf(pid int) (children []int) {
 func processDir(pid int) string { return "/proc/" + strconv.Itoa(pid) }
 
 func threadsOf(pid int) []string {
-	dirs, _ := filepath.Glob(processDir(pid) + "/task/*") // the pattern is valid
+	dirs, _ := filepath.Glob(processDir(pid) + "/task/*") // cannot fail: the pattern is valid
 	return dirs
 }
 
-// readProcess leaves out what a process has inherited from its children: the keeper's are services.
-func readProcess(pid int) (Start, bool) {
+// measureProcess reads the counters of one process. It excludes the usage of its exited children, because the keeper's children are services.
+func measureProcess(pid int) (Start, bool) {
 	process, err := procfs.NewProc(pid)
 	if err != nil {
 		return Start{}, false
@@ -71,7 +72,7 @@ func readProcess(pid int) (Start, bool) {
 		return Start{}, false
 	}
 	start := Start{ID: fmt.Sprint(pid, "@", stat.Starttime), Work: health.OwnWork, CPU: time.Duration(stat.UTime+stat.STime) * procfile.Tick}
-	if kib := sumOf(processDir(pid)+"/status", "RssAnon:", "RssShmem:"); kib > 0 {
+	if kib := sumNamedValues(processDir(pid)+"/status", "RssAnon:", "RssShmem:"); kib > 0 {
 		start.Memory = int64(kib) << 10
 	}
 	for _, thread := range threadsOf(pid) {

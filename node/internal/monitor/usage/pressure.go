@@ -7,36 +7,36 @@ import (
 	"github.com/isonomia-mesh/isonomia/model/health"
 )
 
-type datedPressure struct {
+type timestampedPressure struct {
 	health.Pressure
-	heard time.Time // from which the ages of kills count
+	heard time.Time // the time to which the ages of the kills are relative
 }
 
-func pressureOf(l *ledger, h *history) *datedPressure {
-	p := health.Pressure{Cores: l.machine.cores.Amount, Memory: int64(l.machine.memory.Amount), Stalls: h.stalls(), Kills: l.kills}
+func computePressure(l *usageLedger, h *recentHistory) *timestampedPressure {
+	p := health.Pressure{Cores: l.machine.cores.Amount, Memory: int64(l.machine.memory.Amount), Stalls: h.recentStalls(), Kills: l.kills}
 	minute := h.lastMinute()
-	swapped := map[subject]int64{} // most of a leak ends up there
+	swapped := map[usageSubject]int64{} // swap counts as memory, because most of a leak ends up there
 	for _, st := range l.starts {
-		if st.seen.Equal(l.heard) {
+		if st.seen.Equal(l.keeperAnsweredAt) {
 			swapped[Service{st.System, st.Service}.subject()] += st.Swapped
 		}
 	}
-	for _, who := range minute.sorted() {
+	for _, who := range minute.sortedSubjects() {
 		rates := minute.rates(who)
 		if !isConsumer(who, &rates) {
 			continue
 		}
 		latest := l.last.rates(who)
-		if l.unbroken == 0 { // a starved keeper may not answer
+		if l.answeredInARow == 0 { // the keeper has not answered, perhaps for lack of resources, so use the last minute
 			latest = rates
 		}
 		p.Consumers = append(p.Consumers, health.Consumer{Work: who.work, System: who.System, Service: who.Name,
-			CPU: rates.orZero(cpu), Memory: int64(latest.orZero(memory)) + swapped[who], Disk: rates.orZero(diskIO)})
+			CPU: rates.orZero(cpuSeconds), Memory: int64(latest.orZero(memoryBytes)) + swapped[who], Disk: rates.orZero(diskIOBytes)})
 	}
-	return &datedPressure{p, l.heard}
+	return &timestampedPressure{p, l.keeperAnsweredAt}
 }
 
-// Pressure returns the node's last minutes, as of the last measurement. It never waits.
+// Pressure returns the node's recent resource stalls, kills and consumers, as of the last measurement. It never blocks.
 func (m *Meter) Pressure() health.Pressure {
 	last := m.pressure.Load()
 	if last == nil {

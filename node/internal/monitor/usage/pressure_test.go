@@ -42,7 +42,7 @@ func TestKernel(t *testing.T) {
 		"memory.max": "4096", "memory.current": "4096", "memory.stat": "anon 70\nfile 900\nshmem 7", "memory.pressure": stalls("9", "6"), "io.pressure": stalls("9", "7")})}
 	version1 := capacity.Groups{dirWith(t, map[string]string{"cpu.cfs_quota_us": "25000", "cpu.cfs_period_us": "100000", "cpu.stat": "throttled_time 2",
 		"memory.stat": "shmem 1\nhierarchical_memory_limit 4096\ntotal_rss 70\ntotal_shmem 7"})}
-	for want, k := range map[string]kernel{
+	for want, k := range map[string]kernelReader{
 		`[31,1024,{"cpu":1,"memory":2,"disk":3,"steal":4},0]`: {proc: proc},
 		`[31,1024,{"steal":4},0]`:                             {proc: withoutPSI},
 		`[31,1024,{},0]`:                                      {proc: proc, shared: true},
@@ -50,7 +50,7 @@ func TestKernel(t *testing.T) {
 		`[null,77,{"disk":3,"steal":4},2]`:                    {proc: proc, cpuGroups: version1, memoryGroups: version1},
 	} {
 		m := k.read(0, 0)
-		wantJSON(t, "totals", []any{known(m.totals[cpu]), known(m.totals[memory]), stallsOf(m.totals), m.throttling.Time}, want)
+		wantJSON(t, "totals", []any{roundedOrNil(m.totals[cpuSeconds]), roundedOrNil(m.totals[memoryBytes]), toAPIStalls(m.totals), m.throttling.Time}, want)
 	}
 }
 
@@ -59,31 +59,31 @@ func TestOnlyTheMachinesShortageIsAStall(t *testing.T) {
 	for what, c := range map[string]struct {
 		totals values
 		group  string
-		waits  waits
+		waits  programWaits
 		want   string // of 10 s
 	}{
-		"a service at its quota":         {values{cpu: 5, cpuStall: 5}, "", waits{throttled: 5}, `{"cpu":0}`},
-		"the same on a busy machine":     {values{cpu: 10, cpuStall: 8}, "", waits{throttled: 5}, `{"cpu":8}`},
-		"a foreign program at its quota": {values{cpu: 1, cpuStall: 9}, "", waits{}, `{"cpu":1}`},
-		"a service at its memory limit":  {values{memoryStall: 6, diskStall: 7}, "", waits{atMemoryLimit: 6}, `{"memory":0,"disk":1}`},
-		"a container on a busy host":     {values{}, "group", waits{forCPU: 9}, `{"cpu":9,"memory":0}`},
-		"a container of version 1":       {values{}, "group", waits{forMemory: 3}, `{"cpu":8,"memory":3}`},
+		"a service at its quota":         {values{cpuSeconds: 5, cpuStall: 5}, "", programWaits{throttled: 5}, `{"cpu":0}`},
+		"the same on a busy machine":     {values{cpuSeconds: 10, cpuStall: 8}, "", programWaits{throttled: 5}, `{"cpu":8}`},
+		"a foreign program at its quota": {values{cpuSeconds: 1, cpuStall: 9}, "", programWaits{}, `{"cpu":1}`},
+		"a service at its memory limit":  {values{memoryStall: 6, diskStall: 7}, "", programWaits{atMemoryLimit: 6}, `{"memory":0,"disk":1}`},
+		"a container on a busy host":     {values{}, "group", programWaits{forCPU: 9}, `{"cpu":9,"memory":0}`},
+		"a container of version 1":       {values{}, "group", programWaits{forMemory: 3}, `{"cpu":8,"memory":3}`},
 	} {
-		before := machine{cores: capacity.Limit{Amount: 1, Group: c.group}, memory: capacity.Limit{Group: c.group}}
+		before := machineCounters{cores: capacity.Limit{Amount: 1, Group: c.group}, memory: capacity.Limit{Group: c.group}}
 		now := before
 		now.totals = *c.totals.figures()
 		now.throttling = cgroup.Throttling{Time: 14 * time.Second, Periods: 100, Exhausted: 80}
-		wantJSON(t, what, stallsOf(now.since(before, 10*time.Second, c.waits)), c.want)
+		wantJSON(t, what, toAPIStalls(now.since(before, 10*time.Second, c.waits)), c.want)
 	}
 }
 
 func TestTheRestIsWhatNobodyExplains(t *testing.T) {
 	t.Parallel()
-	l := newLedger("n", epoch)
+	l := newUsageLedger("n", epoch)
 	for i := range time.Duration(2) {
-		l.add(having("web.1"), Counters{Measured: true, Starts: []Start{start("web.1", "", 3*i)}}, machine{totals: *values{cpu: 15 * float64(i), memory: 500}.figures()}, l.at.Add(Step))
+		l.add(having("web.1"), Counters{Measured: true, Starts: []Start{start("web.1", "", 3*i)}}, machineCounters{totals: *values{cpuSeconds: 15 * float64(i), memoryBytes: 500}.figures()}, l.at.Add(Step))
 	}
-	wantJSON(t, "others", l.reading().Others, `[{"work":"other","used":{"cpu":0.8,"memory":400}}]`)
+	wantJSON(t, "others", l.currentReading().Others, `[{"work":"other","used":{"cpu":0.8,"memory":400}}]`)
 }
 
 func TestPressureAndItsRecord(t *testing.T) {
@@ -101,7 +101,7 @@ func TestPressureAndItsRecord(t *testing.T) {
 			return c
 		}
 		m := New(cfg)
-		m.kernel = kernel{proc: t.TempDir()}
+		m.kernel = kernelReader{proc: t.TempDir()}
 		stop := run(t, m)
 		time.Sleep(700 * time.Second)
 		p := m.Pressure()
@@ -117,16 +117,16 @@ func TestPressureAndItsRecord(t *testing.T) {
 
 func TestEachRequestCountsOnce(t *testing.T) {
 	t.Parallel()
-	l := siteLedger{began: epoch}
+	l := requestLedger{began: epoch}
 	old, young := epoch.Add(-time.Hour), epoch.Add(time.Hour)
 	for i, step := range []struct {
 		proxy time.Time
 		total uint64
 		want  float64
 	}{{old, 900, 0}, {old, 905, 5}, {time.Time{}, 0, 0}, {old, 907, 2}, {young, 3, 3}} {
-		got := rows{}
-		l.add(accesslog.Stats{Since: step.proxy, Sites: []accesslog.SiteStats{{System: "shop", Service: "web", Latency: [buckets]uint64{4: step.total}}}}, got)
-		if n := histogramOf(got.of(web.subject())).requests(); n != step.want {
+		got := usageRows{}
+		l.add(accesslog.Stats{Since: step.proxy, Sites: []accesslog.SiteStats{{System: "shop", Service: "web", Latency: [numLatencyBuckets]uint64{4: step.total}}}}, got)
+		if n := histogramOf(got.getOrCreate(web.subject())).requests(); n != step.want {
 			t.Errorf("answer %d counts %v", i, n)
 		}
 	}
@@ -139,7 +139,7 @@ func TestHelperProgramsAreIsonomias(t *testing.T) {
 	helper := exec.CommandContext(t.Context(), "sleep", "100")
 	testkit.Check(t, helper.Start())
 	t.Cleanup(func() { helper.Wait() })
-	if pid := helper.Process.Pid; !slices.Contains(agentFamily(nil), pid) || slices.Contains(agentFamily([]int{pid}), pid) {
-		t.Errorf("the family is %v, and the helper %d", agentFamily(nil), pid)
+	if pid := helper.Process.Pid; !slices.Contains(agentProcessTree(nil), pid) || slices.Contains(agentProcessTree([]int{pid}), pid) {
+		t.Errorf("the family is %v, and the helper %d", agentProcessTree(nil), pid)
 	}
 }

@@ -14,7 +14,7 @@ import (
 	"github.com/isonomia-mesh/isonomia/model/health"
 )
 
-// A record is a sample in bytes. DESIGN.md draws the format.
+// A record is the stored encoding of a sample. DESIGN.md shows the format.
 const (
 	recordMagic   = "\xffsm"
 	recordVersion = "\x01"
@@ -22,34 +22,34 @@ const (
 	headerSize    = len(recordStart) + 8
 )
 
-// storedWork has the kinds of subjects at their stored numbers.
-var storedWork = []health.Work{wholeMachine.work, health.ServiceWork, health.BuildWork, health.VerificationWork, health.DrillWork, health.OwnWork, health.ForeignWork}
+// workByStoredNumber lists the kinds of consumers. Their indexes are stored on disk.
+var workByStoredNumber = []health.Work{wholeMachine.work, health.ServiceWork, health.BuildWork, health.VerificationWork, health.DrillWork, health.OwnWork, health.ForeignWork}
 
-// unit returns what a stored 1 stands for.
-func (m measure) unit() float64 {
-	if m == cpu || m == waited || m >= cpuStall && m <= steal {
+// storageUnit returns the amount of the measure that a stored integer 1 represents.
+func (m measure) storageUnit() float64 {
+	if m == cpuSeconds || m == latencySum || m >= cpuStall && m <= cpuSteal {
 		return 1e-4
 	}
 	return 1
 }
 
-func encode(s sample) []byte {
+func encodeSample(s usageSample) []byte {
 	body := binary.AppendUvarint(nil, uint64(s.end.UnixMilli()))
 	body = binary.AppendUvarint(body, uint64(s.span.Milliseconds()))
-	for _, who := range s.sorted() {
-		body = appendRow(body, who, s.rows[who])
+	for _, who := range s.sortedSubjects() {
+		body = appendRow(body, who, s.usageRows[who])
 	}
-	return frame(body)
+	return addRecordHeader(body)
 }
 
-func frame(body []byte) []byte {
+func addRecordHeader(body []byte) []byte {
 	header := binary.LittleEndian.AppendUint32([]byte(recordStart), uint32(len(body)))
 	return slices.Concat(binary.LittleEndian.AppendUint32(header, crc32.ChecksumIEEE(body)), body)
 }
 
-func appendRow(b []byte, who subject, f *figures) []byte {
+func appendRow(b []byte, who usageSubject, f *measureValues) []byte {
 	var present uint64
-	for m := range measures {
+	for m := range numMeasures {
 		if f.has(m) {
 			present |= 1 << m
 		}
@@ -57,64 +57,64 @@ func appendRow(b []byte, who subject, f *figures) []byte {
 	if present == 0 {
 		return b
 	}
-	b = binary.AppendUvarint(b, uint64(slices.Index(storedWork, who.work)))
+	b = binary.AppendUvarint(b, uint64(slices.Index(workByStoredNumber, who.work)))
 	for _, name := range []string{who.System, who.Name} {
 		b = append(binary.AppendUvarint(b, uint64(len(name))), name...)
 	}
 	b = binary.AppendUvarint(b, present)
-	for m := range measures {
+	for m := range numMeasures {
 		if f.has(m) {
-			b = binary.AppendUvarint(b, uint64(math.Round(max(0, f[m])/m.unit())))
+			b = binary.AppendUvarint(b, uint64(math.Round(max(0, f[m])/m.storageUnit())))
 		}
 	}
 	return b
 }
 
-// encodeWithin adds up the least services of s as otherServices, until its record has at most so many bytes.
-func encodeWithin(s sample, limit int) []byte {
-	record := encode(s)
+// encodeWithinLimit encodes s in at most limit bytes, by merging its smallest services into otherServices. It modifies s.
+func encodeWithinLimit(s usageSample, limit int) []byte {
+	record := encodeSample(s)
 	if len(record) <= limit {
 		return record
 	}
-	least := s.leastFirst()
+	least := s.smallestFirst()
 	for len(record) > limit && len(least) > 0 {
 		for excess := len(record) - limit; excess > 0 && len(least) > 0; least = least[1:] {
-			excess -= len(appendRow(nil, least[0], s.rows[least[0]]))
-			s.of(otherServices).addAll(s.rows[least[0]])
-			delete(s.rows, least[0])
+			excess -= len(appendRow(nil, least[0], s.usageRows[least[0]]))
+			s.getOrCreate(otherServices).addAll(s.usageRows[least[0]])
+			delete(s.usageRows, least[0])
 		}
-		record = encode(s)
+		record = encodeSample(s)
 	}
 	return record
 }
 
-// leastFirst orders the subjects that have a name by their largest share of anything.
-func (r rows) leastFirst() []subject {
-	all := r.consumed()
-	shares := make(map[subject]float64, len(r))
+// smallestFirst sorts the named services by their largest share of any measure, in ascending order.
+func (r usageRows) smallestFirst() []usageSubject {
+	all := r.sumOfConsumers()
+	shares := make(map[usageSubject]float64, len(r))
 	for who, f := range r {
-		for m := range measures {
+		for m := range numMeasures {
 			if share := f[m] / all[m]; share > shares[who] {
 				shares[who] = share
 			}
 		}
 	}
-	named := slices.DeleteFunc(r.sorted(), func(who subject) bool { return who.Service == Service{} })
-	slices.SortStableFunc(named, func(a, b subject) int { return cmp.Compare(shares[a], shares[b]) })
+	named := slices.DeleteFunc(r.sortedSubjects(), func(who usageSubject) bool { return who.Service == Service{} })
+	slices.SortStableFunc(named, func(a, b usageSubject) int { return cmp.Compare(shares[a], shares[b]) })
 	return named
 }
 
-// selection says under which subject a row is read, if at all.
-type selection func(subject) (as subject, wanted bool)
+// rowSelector decides whether a stored row is read, and under which subject it is counted.
+type rowSelector func(usageSubject) (as usageSubject, wanted bool)
 
-func everything(who subject) (subject, bool) { return who, true }
+func selectAllRows(who usageSubject) (usageSubject, bool) { return who, true }
 
-// decode yields the samples of all whole records. It skips damage, and records of other versions.
-func decode(data []byte, choose selection) iter.Seq[sample] {
-	return func(yield func(sample) bool) {
+// decodeRecords yields the sample of each intact record in data. It skips damaged records, and records of other versions.
+func decodeRecords(data []byte, choose rowSelector) iter.Seq[usageSample] {
+	return func(yield func(usageSample) bool) {
 		for rest := data; len(rest) > 0; {
 			_, rest, _ = bytes.Cut(rest, []byte(recordStart))
-			body, after, whole := cutBody(rest)
+			body, after, whole := cutRecordBody(rest)
 			if !whole {
 				continue
 			}
@@ -126,8 +126,8 @@ func decode(data []byte, choose selection) iter.Seq[sample] {
 	}
 }
 
-// cutBody takes what follows recordStart.
-func cutBody(b []byte) (body, after []byte, whole bool) {
+// cutRecordBody splits off a record's body and verifies its checksum. b is the data that follows recordStart.
+func cutRecordBody(b []byte) (body, after []byte, whole bool) {
 	const sizeAndSum = headerSize - len(recordStart)
 	if len(b) < sizeAndSum {
 		return nil, nil, false
@@ -141,45 +141,45 @@ func cutBody(b []byte) (body, after []byte, whole bool) {
 	return b[:size], b[size:], crc32.ChecksumIEEE(b[:size]) == sum
 }
 
-func decodeBody(body []byte, choose selection) (sample, bool) {
-	in := fields{rest: body}
+func decodeBody(body []byte, choose rowSelector) (usageSample, bool) {
+	in := recordReader{rest: body}
 	s := newSample()
-	s.end = time.UnixMilli(int64(in.number()))
-	s.span = time.Duration(min(in.number(), uint64(Retention.Milliseconds()))) * time.Millisecond
+	s.end = time.UnixMilli(int64(in.readUvarint()))
+	s.span = time.Duration(min(in.readUvarint(), uint64(Retention.Milliseconds()))) * time.Millisecond
 	for len(in.rest) > 0 {
-		work := in.number()
-		name := Service{in.text(), in.text()}
-		f := in.figures()
-		if work >= uint64(len(storedWork)) { // of a later release
+		work := in.readUvarint()
+		name := Service{in.readString(), in.readString()}
+		f := in.readValues()
+		if work >= uint64(len(workByStoredNumber)) { // a kind of consumer from a later release
 			continue
 		}
-		if who, wanted := choose(subject{storedWork[work], name}); wanted {
-			s.of(who).addAll(&f)
+		if who, wanted := choose(usageSubject{workByStoredNumber[work], name}); wanted {
+			s.getOrCreate(who).addAll(&f)
 		}
 	}
 	return s, !in.broken && s.span > 0
 }
 
-// fields reads a record's body. After a fault it is empty.
-type fields struct {
+// recordReader decodes the fields of a record's body. After an error it has no data left.
+type recordReader struct {
 	rest   []byte
 	broken bool
 }
 
-func (in *fields) number() uint64 {
+func (in *recordReader) readUvarint() uint64 {
 	n, size := binary.Uvarint(in.rest)
 	if size <= 0 {
-		*in = fields{broken: true}
+		*in = recordReader{broken: true}
 		return 0
 	}
 	in.rest = in.rest[size:]
 	return n
 }
 
-func (in *fields) text() string {
-	size := in.number()
+func (in *recordReader) readString() string {
+	size := in.readUvarint()
 	if size > uint64(len(in.rest)) {
-		*in = fields{broken: true}
+		*in = recordReader{broken: true}
 		return ""
 	}
 	text := string(in.rest[:size])
@@ -187,13 +187,13 @@ func (in *fields) text() string {
 	return text
 }
 
-// figures skips the measures of later releases.
-func (in *fields) figures() figures {
-	f := unknown
-	for present := in.number(); present != 0; present &= present - 1 {
-		n := in.number()
-		if m := measure(bits.TrailingZeros64(present)); m < measures {
-			f[m] = float64(n) * m.unit()
+// readValues decodes the values of one row, and skips the measures of later releases.
+func (in *recordReader) readValues() measureValues {
+	f := unknownValues
+	for present := in.readUvarint(); present != 0; present &= present - 1 {
+		n := in.readUvarint()
+		if m := measure(bits.TrailingZeros64(present)); m < numMeasures {
+			f[m] = float64(n) * m.storageUnit()
 		}
 	}
 	return f

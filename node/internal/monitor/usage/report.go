@@ -13,26 +13,26 @@ import (
 )
 
 const (
-	// MaxPeriods is the most that a report divides its time into.
+	// MaxPeriods is the maximum number of periods into which a report divides its time range.
 	MaxPeriods = 1500
 
-	maxConsumers = 2000      // that a node's report names
-	longestSplit = time.Hour // of a sample
-	notableStall = 0.1       // below this share, a stall does not decide who is named
+	maxConsumers      = 2000      // listed in one node's report
+	maxSampleSpread   = time.Hour // a long sample is spread over at most this much time
+	notableStallShare = 0.1       // a stall below this share of the time does not affect which consumer is blamed
 )
 
-// ReportQuery asks a node about the past, by that node's clock.
+// ReportQuery asks a node about its past usage. The times refer to that node's clock.
 type ReportQuery struct {
 	Since time.Time     `json:"since"`
 	Until time.Time     `json:"until"`
 	Step  time.Duration `json:"step"`
-	Of    Service       `json:"of"` // zero: the machine
-	// Unless All is set, the services of other Systems are added up without their names and requests.
+	Of    Service       `json:"of"` // the zero value selects the whole machine
+	// Unless All is set, services outside Systems are summed anonymously, and their requests are omitted.
 	All     bool     `json:"all"`
 	Systems []string `json:"systems"`
 }
 
-// NewReportQuery divides a time into about so many periods of whole minutes, which begin at round times of day.
+// NewReportQuery divides a time range into about the given number of periods. Each lasts whole minutes, and begins at a round time of day.
 func NewReportQuery(since, until time.Time, periods int) ReportQuery {
 	q := ReportQuery{Since: since.UTC().Truncate(time.Minute), Until: until.UTC().Add(time.Minute - 1).Truncate(time.Minute)}
 	for _, minutes := range []time.Duration{1, 2, 5, 10, 15, 30, 60, 120, 180, 360, 720, 1440} {
@@ -44,11 +44,13 @@ func NewReportQuery(since, until time.Time, periods int) ReportQuery {
 	return q
 }
 
-func (q ReportQuery) shows(system string) bool { return q.All || slices.Contains(q.Systems, system) }
+func (q ReportQuery) isSystemVisible(system string) bool {
+	return q.All || slices.Contains(q.Systems, system)
+}
 
-func (q ReportQuery) choose(who subject) (subject, bool) {
+func (q ReportQuery) selectRow(who usageSubject) (usageSubject, bool) {
 	wanted := q.Of == Service{} || who == q.Of.subject()
-	if who.System != "" && !q.shows(who.System) {
+	if who.System != "" && !q.isSystemVisible(who.System) {
 		who.Service = Service{}
 	}
 	return who, wanted
@@ -61,179 +63,179 @@ type Report struct {
 	Sites     []Site              `json:"sites"`
 }
 
-// Report sums up the stored minutes and the one that has begun.
+// Report summarises the stored minutes and the current, unfinished minute.
 func (m *Meter) Report(ctx context.Context, q ReportQuery) (Report, error) {
 	if q.Step > 0 && q.Until.Sub(q.Since)/q.Step > 2*MaxPeriods {
 		return Report{}, errors.New("the query has too many periods: choose a shorter time range or longer steps")
 	}
-	sum := newSummary(q)
-	if err := m.archive.read(ctx, q.Since, q.Until.Add(longestSplit), q.choose, sum.add); err != nil {
+	sum := newReportBuilder(q)
+	if err := m.archive.read(ctx, q.Since, q.Until.Add(maxSampleSpread), q.selectRow, sum.add); err != nil {
 		return Report{}, err
 	}
 	m.mu.Lock()
-	open := encode(m.history.minute)
+	open := encodeSample(m.history.minute)
 	m.mu.Unlock()
-	for s := range decode(open, q.choose) {
+	for s := range decodeRecords(open, q.selectRow) {
 		sum.add(s)
 	}
 	return sum.report(), nil
 }
 
-// summary folds samples. It grows with the periods and the services, but not with their product.
-type summary struct {
+// reportBuilder aggregates samples into a Report. Its memory grows with the number of periods plus the number of services, not with their product.
+type reportBuilder struct {
 	query   ReportQuery
-	whole   sample
-	peaks   map[subject]peaks
-	periods map[int64]*period // by their beginning
+	whole   usageSample
+	peaks   map[usageSubject]subjectPeaks
+	periods map[int64]*reportPeriod // by Unix start time
 }
 
-type peaks struct{ cpu, memory highest }
+type subjectPeaks struct{ cpu, memory peakValue }
 
-type highest struct {
+type peakValue struct {
 	value float64
 	at    time.Time
 }
 
-func (h *highest) raise(value float64, at time.Time) {
+func (h *peakValue) updateIfHigher(value float64, at time.Time) {
 	if value > h.value {
-		*h = highest{value, at}
+		*h = peakValue{value, at}
 	}
 }
 
-type period struct {
-	sample           // of the query's subject, and of Isonomia
-	stalls   figures // the highest shares
-	requests Histogram
-	kills    float64
-	worst    severity
-	worstAt  time.Time
-	largest  *api.ConsumerUsage // in the worst minute
-	slowest  Site               // of any minute, by the time that its visitors waited
+type reportPeriod struct {
+	usageSample               // only the rows of the queried subject and of Isonomia's own processes
+	stalls      measureValues // the highest stall shares of any minute
+	requests    Histogram
+	kills       float64
+	worst       minuteSeverity
+	worstAt     time.Time
+	largest     *api.ConsumerUsage // the largest consumer in the worst minute
+	slowest     Site               // the service whose clients waited longest in total in any one minute
 }
 
-func newSummary(q ReportQuery) *summary {
-	return &summary{query: q, whole: newSample(), peaks: map[subject]peaks{}, periods: map[int64]*period{}}
+func newReportBuilder(q ReportQuery) *reportBuilder {
+	return &reportBuilder{query: q, whole: newSample(), peaks: map[usageSubject]subjectPeaks{}, periods: map[int64]*reportPeriod{}}
 }
 
-// add takes s over. An agent that was starved for minutes has one sample for them, which is spread evenly.
-func (u *summary) add(s sample) {
+// add aggregates a sample, and modifies it. An agent that was stalled for minutes has one long sample, which is spread evenly over those minutes.
+func (u *reportBuilder) add(s usageSample) {
 	parts := max(1, int(s.span.Round(time.Minute)/time.Minute))
 	if parts > 1 {
 		s.span /= time.Duration(parts)
-		for _, f := range s.rows {
-			killed := f[kills]
-			*f = f.divided(float64(parts))
-			f[kills] = killed
+		for _, f := range s.usageRows {
+			killed := f[oomKills]
+			*f = f.divideCounters(float64(parts))
+			f[oomKills] = killed
 		}
 	}
-	for range min(parts, int(longestSplit/time.Minute)) {
+	for range min(parts, int(maxSampleSpread/time.Minute)) {
 		if at := s.minute(); !at.Before(u.query.Since) && at.Before(u.query.Until) {
 			u.addMinute(s)
 		}
 		s.end = s.end.Add(-s.span)
-		for _, f := range s.rows {
-			f[kills] = nan // they count once
+		for _, f := range s.usageRows {
+			f[oomKills] = nan // count the kills only once
 		}
 	}
 }
 
-func (u *summary) addMinute(s sample) {
+func (u *reportBuilder) addMinute(s usageSample) {
 	at := s.minute()
 	u.whole.extend(s)
-	for who, f := range s.rows {
+	for who, f := range s.usageRows {
 		p := u.peaks[who]
-		p.cpu.raise(f[cpu]/max(s.span, Step).Seconds(), at)
-		p.memory.raise(f[peak], at)
+		p.cpu.updateIfHigher(f[cpuSeconds]/max(s.span, Step).Seconds(), at)
+		p.memory.updateIfHigher(f[peakMemoryBytes], at)
 		u.peaks[who] = p
 	}
 	begin := at.Truncate(u.query.Step).Unix()
 	if u.periods[begin] == nil {
-		u.periods[begin] = &period{sample: newSample(), stalls: unknown}
+		u.periods[begin] = &reportPeriod{usageSample: newSample(), stalls: unknownValues}
 	}
 	u.periods[begin].add(s, u.query)
 }
 
-func (p *period) add(s sample, q ReportQuery) {
+func (p *reportPeriod) add(s usageSample, q ReportQuery) {
 	p.span += s.span
 	var killed float64
-	for who, f := range s.rows {
-		if who == q.Of.subject() || who == isonomia {
-			p.of(who).extend(f)
+	for who, f := range s.usageRows {
+		if who == q.Of.subject() || who == ownProcesses {
+			p.getOrCreate(who).extend(f)
 		}
-		killed += f.orZero(kills)
-		if f.has(waited) && q.shows(who.System) {
+		killed += f.orZero(oomKills)
+		if f.has(latencySum) && q.isSystemVisible(who.System) {
 			p.addSite(Site{who.Service, histogramOf(f)})
 		}
 	}
 	p.kills += killed
-	if s.rows[wholeMachine] == nil {
+	if s.usageRows[wholeMachine] == nil {
 		return
 	}
-	rates := s.rows[wholeMachine].per(max(s.span, Step)) // the first second of a minute does not stand for it
+	rates := s.usageRows[wholeMachine].perSecond(max(s.span, Step)) // divide by at least one Step, because a minute's first second is not representative
 	for _, m := range stallMeasures {
 		if rates.has(m) {
 			p.stalls[m] = min(1, max(p.stalls.orZero(m), rates[m]))
 		}
 	}
-	if how, scarce := judge(rates, killed); how.compare(p.worst) >= 0 {
-		if who, found := s.largest(scarce); found {
+	if how, scarce := rateMinute(rates, killed); how.compare(p.worst) >= 0 {
+		if who, found := s.largestConsumer(scarce); found {
 			p.worst = how
 			p.worstAt = s.minute()
-			p.largest = new(consumerOf(who, s.rows[who], s.span))
+			p.largest = new(toConsumerUsage(who, s.usageRows[who], s.span))
 		}
 	}
 }
 
-func (p *period) addSite(site Site) {
+func (p *reportPeriod) addSite(site Site) {
 	p.requests.add(site.Histogram)
 	if site.Seconds > p.slowest.Seconds {
 		p.slowest = site
 	}
 }
 
-// severity orders minutes: by kills, then by the longest notable stall, then by the processors' use.
-type severity struct{ kills, stall, cores float64 }
+// minuteSeverity ranks how bad a minute was: by out-of-memory kills, then by the longest notable stall, then by CPU use.
+type minuteSeverity struct{ kills, stall, cores float64 }
 
-func (s severity) compare(o severity) int {
+func (s minuteSeverity) compare(o minuteSeverity) int {
 	return cmp.Or(cmp.Compare(s.kills, o.kills), cmp.Compare(s.stall, o.stall), cmp.Compare(s.cores, o.cores))
 }
 
-// judge returns how bad a machine's minute was, and what it was shortest of.
-func judge(rates figures, killed float64) (_ severity, scarce measure) {
+// rateMinute returns how bad a minute was for the machine, and which resource was scarcest.
+func rateMinute(rates measureValues, killed float64) (_ minuteSeverity, scarce measure) {
 	var longest float64
-	scarce = cpu
-	if isIdle := rates[cpu] < 0.1; isIdle {
-		scarce = peak
+	scarce = cpuSeconds
+	if isIdle := rates[cpuSeconds] < 0.1; isIdle {
+		scarce = peakMemoryBytes
 	}
-	// A lack of memory stalls disk and processor too, so it comes last and wins.
-	for _, r := range []struct{ stall, use measure }{{cpuStall, cpu}, {diskStall, diskIO}, {memoryStall, peak}} {
+	// A lack of memory also stalls the disk and the CPU, so memory is checked last and takes precedence.
+	for _, r := range []struct{ stall, use measure }{{cpuStall, cpuSeconds}, {diskStall, diskIOBytes}, {memoryStall, peakMemoryBytes}} {
 		share := rates[r.stall]
-		if share >= notableStall && (share > longest || r.stall == memoryStall) {
+		if share >= notableStallShare && (share > longest || r.stall == memoryStall) {
 			longest = max(longest, share)
 			scarce = r.use
 		}
 	}
-	if killed > 0 && rates.orZero(memoryStall) < notableStall {
-		scarce = kills
+	if killed > 0 && rates.orZero(memoryStall) < notableStallShare {
+		scarce = oomKills
 	}
-	return severity{killed, longest, rates.orZero(cpu)}, scarce
+	return minuteSeverity{killed, longest, rates.orZero(cpuSeconds)}, scarce
 }
 
-func (u *summary) report() (out Report) {
+func (u *reportBuilder) report() (out Report) {
 	for _, begin := range slices.Sorted(maps.Keys(u.periods)) {
-		if p := u.periods[begin]; len(p.rows) > 0 {
-			out.Periods = append(out.Periods, p.describe(time.Unix(begin, 0).UTC(), u.query.Of.subject()))
+		if p := u.periods[begin]; len(p.usageRows) > 0 {
+			out.Periods = append(out.Periods, p.toAPIPeriod(time.Unix(begin, 0).UTC(), u.query.Of.subject()))
 		}
 	}
-	least := u.whole.leastFirst()
+	least := u.whole.smallestFirst()
 	for _, who := range least[:max(0, len(least)-maxConsumers)] {
-		delete(u.whole.rows, who)
+		delete(u.whole.usageRows, who)
 	}
-	for _, who := range u.whole.sorted() {
-		if f := u.whole.rows[who]; isConsumer(who, f) {
-			c := consumerOf(who, f, u.whole.span)
+	for _, who := range u.whole.sortedSubjects() {
+		if f := u.whole.usageRows[who]; isConsumer(who, f) {
+			c := toConsumerUsage(who, f, u.whole.span)
 			if p := u.peaks[who].cpu; p.value > 0 {
-				c.PeakCPU = known(p.value)
+				c.PeakCPU = roundedOrNil(p.value)
 				c.PeakCPUAt = p.at
 			}
 			c.PeakMemoryAt = u.peaks[who].memory.at
@@ -244,15 +246,15 @@ func (u *summary) report() (out Report) {
 	return out
 }
 
-func (p *period) describe(at time.Time, of subject) api.UsagePeriod {
+func (p *reportPeriod) toAPIPeriod(at time.Time, of usageSubject) api.UsagePeriod {
 	rates := p.rates(of)
-	out := api.UsagePeriod{At: at, Seconds: math.Round(p.span.Seconds()), Used: peakResources(rates), Own: peakResources(p.rates(isonomia)),
-		Stalls: stallsOf(p.stalls), Responses: p.requests.responses(), Kills: int(p.kills), Largest: p.largest}
+	out := api.UsagePeriod{At: at, Seconds: math.Round(p.span.Seconds()), Used: peakResources(rates), Own: peakResources(p.rates(ownProcesses)),
+		Stalls: toAPIStalls(p.stalls), Responses: p.requests.responses(), Kills: int(p.kills), Largest: p.largest}
 	if p.worst.kills > 0 || p.worst.stall > 0 {
 		out.WorstAt = p.worstAt
 	}
-	if rates.has(connections) {
-		out.Traffic = &api.TrafficRate{Connections: rates[connections], Received: rates.orZero(received), Sent: rates.orZero(sent)}
+	if rates.has(connectionCount) {
+		out.Traffic = &api.TrafficRate{Connections: rates[connectionCount], Received: rates.orZero(receivedBytes), Sent: rates.orZero(sentBytes)}
 	}
 	if p.slowest.Seconds > 0 {
 		out.Slowest = &api.SiteUsage{System: p.slowest.System, Service: p.slowest.Name, Responses: p.slowest.responses()}
@@ -260,15 +262,15 @@ func (p *period) describe(at time.Time, of subject) api.UsagePeriod {
 	return out
 }
 
-func peakResources(f figures) api.Resources {
-	if f.has(peak) {
-		f[memory] = f[peak]
+func peakResources(f measureValues) api.Resources {
+	if f.has(peakMemoryBytes) {
+		f[memoryBytes] = f[peakMemoryBytes]
 	}
-	return resources(f)
+	return toAPIResources(f)
 }
 
-func consumerOf(who subject, f *figures, span time.Duration) api.ConsumerUsage {
-	rates := f.per(span)
+func toConsumerUsage(who usageSubject, f *measureValues, span time.Duration) api.ConsumerUsage {
+	rates := f.perSecond(span)
 	return api.ConsumerUsage{Work: string(who.work), System: who.System, Service: who.Name, Used: peakResources(rates),
-		DiskIO: known(math.Round(rates[diskIO])), Kills: int(f.orZero(kills))}
+		DiskIO: roundedOrNil(math.Round(rates[diskIOBytes])), Kills: int(f.orZero(oomKills))}
 }

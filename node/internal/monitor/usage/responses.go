@@ -8,20 +8,21 @@ import (
 	"github.com/isonomia-mesh/isonomia/node/api"
 )
 
-// siteLedger turns the proxy's totals into increases.
-type siteLedger struct {
-	began time.Time // of the agent
-	proxy time.Time // when the proxy of the last answer started
-	last  map[site]figures
+// requestLedger turns the proxy's cumulative request counters into increases per measurement.
+type requestLedger struct {
+	began time.Time // when the agent started
+	proxy time.Time // start time of the proxy that answered last
+	last  map[siteKey]measureValues
 }
 
-type site struct {
+type siteKey struct {
 	Service
 	host string
 }
 
-// add books what has ended since the proxy's last answer. That of a proxy which is older than the agent is at first only a base.
-func (l *siteLedger) add(stats accesslog.Stats, into rows) {
+// add records the requests that have ended since the proxy's previous answer. The first answer of a proxy that is older than the agent serves only as
+// a baseline.
+func (l *requestLedger) add(stats accesslog.Stats, into usageRows) {
 	if stats.Since.IsZero() {
 		return
 	}
@@ -31,42 +32,42 @@ func (l *siteLedger) add(stats accesslog.Stats, into rows) {
 		before = nil
 	}
 	l.proxy = stats.Since
-	l.last = make(map[site]figures, len(stats.Sites))
+	l.last = make(map[siteKey]measureValues, len(stats.Sites))
 	for _, s := range stats.Sites {
-		key := site{Service{s.System, s.Service}, s.Site}
+		key := siteKey{Service{s.System, s.Service}, s.Site}
 		l.last[key] = siteTotals(s)
 		more := l.last[key].since(before[key])
 		if onlyBase || s.Service == "" {
 			continue
 		}
-		for m := failed; m < measures; m++ {
+		for m := failedRequests; m < numMeasures; m++ {
 			if more[m] > 0 {
-				into.of(key.subject()).add(m, more[m])
+				into.getOrCreate(key.subject()).add(m, more[m])
 			}
 		}
 	}
 }
 
-func siteTotals(s accesslog.SiteStats) (f figures) {
-	f[failed] = float64(s.Requests[len(s.Requests)-1] + s.Abandoned)
-	f[waited] = s.LatencySum.Seconds()
+func siteTotals(s accesslog.SiteStats) (f measureValues) {
+	f[failedRequests] = float64(s.Requests[len(s.Requests)-1] + s.Abandoned)
+	f[latencySum] = s.LatencySum.Seconds()
 	for i, n := range s.Latency {
-		f[answered+measure(i)] = float64(n)
+		f[firstLatencyBucket+measure(i)] = float64(n)
 	}
 	return f
 }
 
-// Histogram counts requests in a form that can be added up across nodes.
+// Histogram counts requests by latency, in a form that can be summed across nodes.
 type Histogram struct {
-	Buckets [buckets]float64 `json:"buckets"` // as in accesslog.SiteStats
-	Failed  float64          `json:"failed"`
-	Seconds float64          `json:"seconds"`
+	Buckets [numLatencyBuckets]float64 `json:"buckets"` // see accesslog.SiteStats.Latency
+	Failed  float64                    `json:"failed"`
+	Seconds float64                    `json:"seconds"`
 }
 
-func histogramOf(f *figures) Histogram {
-	h := Histogram{Failed: f.orZero(failed), Seconds: f.orZero(waited)}
+func histogramOf(f *measureValues) Histogram {
+	h := Histogram{Failed: f.orZero(failedRequests), Seconds: f.orZero(latencySum)}
 	for i := range h.Buckets {
-		h.Buckets[i] = f.orZero(answered + measure(i))
+		h.Buckets[i] = f.orZero(firstLatencyBucket + measure(i))
 	}
 	return h
 }
@@ -88,7 +89,7 @@ func (h Histogram) requests() (sum float64) {
 
 func (h Histogram) responses() api.Responses {
 	all := h.requests()
-	mean := known(h.Seconds / all)
+	mean := roundedOrNil(h.Seconds / all)
 	if mean == nil {
 		return api.Responses{}
 	}
@@ -104,14 +105,14 @@ func (h Histogram) responses() api.Responses {
 	return out
 }
 
-// Site has the requests for a service that have arrived at one node.
+// Site has the statistics of the requests for one service that arrived at one node's ingress.
 type Site struct {
 	Service
 	Histogram
 }
 
-func (r rows) sites() (sites []Site) {
-	for _, who := range r.sorted() {
+func (r usageRows) sites() (sites []Site) {
+	for _, who := range r.sortedSubjects() {
 		if h := histogramOf(r[who]); h.requests() > 0 {
 			sites = append(sites, Site{who.Service, h})
 		}

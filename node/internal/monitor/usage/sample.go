@@ -9,46 +9,48 @@ import (
 	"github.com/isonomia-mesh/isonomia/model/health"
 )
 
-// subject is what figures are about.
-type subject struct {
+// usageSubject is what a row of measurements describes: a service, another kind of work, or the whole machine.
+type usageSubject struct {
 	work health.Work
 	Service
 }
 
 var (
-	wholeMachine  = subject{}
-	isonomia      = subject{work: health.OwnWork}
-	foreign       = subject{work: health.ForeignWork}
-	otherServices = subject{work: health.ServiceWork} // too small to be stored, or not to be shown
+	wholeMachine     = usageSubject{}
+	ownProcesses     = usageSubject{work: health.OwnWork}
+	foreignProcesses = usageSubject{work: health.ForeignWork}
+	otherServices    = usageSubject{work: health.ServiceWork} // the sum of services that are too small to store, or that the caller may not see
 )
 
-func (s Service) subject() subject {
+func (s Service) subject() usageSubject {
 	if s == (Service{}) {
 		return wholeMachine
 	}
-	return subject{health.ServiceWork, s}
+	return usageSubject{health.ServiceWork, s}
 }
 
-func (s subject) compare(o subject) int {
+func (s usageSubject) compare(o usageSubject) int {
 	return cmp.Or(cmp.Compare(s.System, o.System), cmp.Compare(s.Name, o.Name), cmp.Compare(s.work, o.work))
 }
 
-// rows have the figures of one span of time.
-type rows map[subject]*figures
+// usageRows holds each subject's values for one span of time.
+type usageRows map[usageSubject]*measureValues
 
-// of adds a row that is missing.
-func (r rows) of(who subject) *figures {
+// getOrCreate returns the row of a subject, and adds an empty one if it is missing.
+func (r usageRows) getOrCreate(who usageSubject) *measureValues {
 	if r[who] == nil {
-		r[who] = new(unknown)
+		r[who] = new(unknownValues)
 	}
 	return r[who]
 }
 
-func (r rows) sorted() []subject { return slices.SortedFunc(maps.Keys(r), subject.compare) }
+func (r usageRows) sortedSubjects() []usageSubject {
+	return slices.SortedFunc(maps.Keys(r), usageSubject.compare)
+}
 
-// consumed returns the sum of all consumers.
-func (r rows) consumed() figures {
-	sum := unknown
+// sumOfConsumers returns the sum of all rows except that of the whole machine.
+func (r usageRows) sumOfConsumers() measureValues {
+	sum := unknownValues
 	for who, f := range r {
 		if who != wholeMachine {
 			sum.addAll(f)
@@ -57,8 +59,8 @@ func (r rows) consumed() figures {
 	return sum
 }
 
-// largest returns the consumer with the most of a measure, if any has some.
-func (r rows) largest(m measure) (largest subject, found bool) {
+// largestConsumer returns the consumer with the highest value of a measure. found is false if no value is positive.
+func (r usageRows) largestConsumer(m measure) (largest usageSubject, found bool) {
 	var most float64
 	for who, f := range r {
 		winsTie := f[m] == most && who.compare(largest) < 0
@@ -70,29 +72,31 @@ func (r rows) largest(m measure) (largest subject, found bool) {
 	return largest, most > 0
 }
 
-// isConsumer is false for a service of which only requests pass through this node.
-func isConsumer(who subject, f *figures) bool {
-	return who != wholeMachine && (f.has(cpu) || f.has(peak) || f.has(kills))
+// isConsumer reports whether a subject used resources on this node. It is false for a service whose requests only pass through this node's ingress.
+func isConsumer(who usageSubject, f *measureValues) bool {
+	return who != wholeMachine && (f.has(cpuSeconds) || f.has(peakMemoryBytes) || f.has(oomKills))
 }
 
-// sample is what was used in a span of time: between two measurements, in a step, or in a minute.
-type sample struct {
+// usageSample is the resource usage during one span of time: between two measurements, in a step, or in a minute.
+type usageSample struct {
 	end  time.Time
 	span time.Duration
-	rows
+	usageRows
 }
 
-func newSample() sample { return sample{rows: rows{}} }
+func newSample() usageSample { return usageSample{usageRows: usageRows{}} }
 
-func (s *sample) extend(later sample) {
+func (s *usageSample) extend(later usageSample) {
 	s.end = later.end
 	s.span += later.span
-	for who, f := range later.rows {
-		s.of(who).extend(f)
+	for who, f := range later.usageRows {
+		s.getOrCreate(who).extend(f)
 	}
 }
 
-func (s sample) rates(who subject) figures { return cmp.Or(s.rows[who], &unknown).per(s.span) }
+func (s usageSample) rates(who usageSubject) measureValues {
+	return cmp.Or(s.usageRows[who], &unknownValues).perSecond(s.span)
+}
 
-// minute returns the one that has the middle of s.
-func (s sample) minute() time.Time { return s.end.Add(-s.span / 2).UTC().Truncate(time.Minute) }
+// minute returns the start of the minute that contains the middle of s.
+func (s usageSample) minute() time.Time { return s.end.Add(-s.span / 2).UTC().Truncate(time.Minute) }

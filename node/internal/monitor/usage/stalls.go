@@ -7,18 +7,18 @@ import (
 	"github.com/isonomia-mesh/isonomia/node/api"
 )
 
-// saturated is the share of its processors from which a machine has none to spare.
-const saturated = 0.9
+// saturatedCPUShare is the CPU utilisation at which a machine counts as having no idle processor.
+const saturatedCPUShare = 0.9
 
-// waits are those of a node's starts between two measurements, in seconds.
-type waits struct {
-	throttled     float64 // by their own quotas
-	atMemoryLimit float64 // at their own limits
-	forMemory     float64 // the longest of those below their limits
-	forCPU        float64 // likewise
+// programWaits is how long a node's programs waited for resources between two measurements, in seconds.
+type programWaits struct {
+	throttled     float64 // total time throttled by their own CPU quotas
+	atMemoryLimit float64 // total memory stall of the programs at their own memory limit
+	forMemory     float64 // longest memory stall of a program below its memory limit
+	forCPU        float64 // longest CPU stall of a program that was not throttled
 }
 
-func (w *waits) add(before, now Start) {
+func (w *programWaits) add(before, now Start) {
 	w.throttled += max(0, now.Throttled-before.Throttled).Seconds()
 	if now.Throttled == before.Throttled {
 		w.forCPU = max(w.forCPU, (now.CPUStall - before.CPUStall).Seconds())
@@ -31,25 +31,25 @@ func (w *waits) add(before, now Start) {
 	}
 }
 
-// since returns what a machine has used and waited for. The kernel counts a service that waits at its own limit as a stall of
-// the machine, so that is taken out.
-func (m machine) since(before machine, span time.Duration, w waits) figures {
+// since returns the machine's usage and stalls since before. The kernel counts a service that waits at its own limit as a stall of the machine, so
+// that time is subtracted.
+func (m machineCounters) since(before machineCounters, span time.Duration, w programWaits) measureValues {
 	sameSources := m.cores.Group == before.cores.Group && m.memory.Group == before.memory.Group
 	if !sameSources {
-		return m.totals.since(unknown)
+		return m.totals.since(unknownValues)
 	}
 	f := m.totals.since(before.totals)
-	busy := f[cpu]/m.cores.Amount + f.orZero(steal)
-	if busy < saturated*span.Seconds() {
-		// With a processor idle, nothing waits but for a quota, which may also be a foreign program's.
+	busy := f[cpuSeconds]/m.cores.Amount + f.orZero(cpuSteal)
+	if busy < saturatedCPUShare*span.Seconds() {
+		// While a processor is idle, programs wait only because of a CPU quota, which may also belong to a foreign program.
 		f[cpuStall] = min(f[cpuStall]-w.throttled, busy)
 	}
 	f[memoryStall] -= w.atMemoryLimit
-	f[diskStall] -= w.atMemoryLimit // such a service reads its evicted pages again
+	f[diskStall] -= w.atMemoryLimit // a service at its memory limit also waits for the disk, to re-read evicted pages
 	if m.cores.Group != "" {
-		f[cpuStall] = max(f.orZero(cpuStall), m.throttledSince(before, span), w.forCPU) // on a busy host it does not even get its quota
+		f[cpuStall] = max(f.orZero(cpuStall), m.throttledSince(before, span), w.forCPU) // on a busy host, the group may not even get its quota
 	}
-	if m.memory.Group != "" && !f.has(memoryStall) { // version 1 counts none
+	if m.memory.Group != "" && !f.has(memoryStall) { // cgroup v1 has no stall counters
 		f[memoryStall] = w.forMemory
 	}
 	for _, stall := range stallMeasures {
@@ -58,17 +58,18 @@ func (m machine) since(before machine, span time.Duration, w waits) figures {
 	return f
 }
 
-// throttledSince returns seconds. The kernel adds up those of all processors, so the exhausted periods bound them.
-func (m machine) throttledSince(before machine, span time.Duration) float64 {
+// throttledSince returns the seconds for which the agent's control group was throttled. The kernel sums this over all processors, so it is capped by
+// the share of throttled periods.
+func (m machineCounters) throttledSince(before machineCounters, span time.Duration) float64 {
 	exhausted := float64(m.throttling.Exhausted-before.throttling.Exhausted) / float64(max(1, m.throttling.Periods-before.throttling.Periods))
 	return min((m.throttling.Time - before.throttling.Time).Seconds(), exhausted*span.Seconds())
 }
 
-func (s sample) stalls() health.Stalls {
+func (s usageSample) stalls() health.Stalls {
 	f := s.rates(wholeMachine)
-	return health.Stalls{Span: s.span, CPU: f.orZero(cpuStall), Memory: f.orZero(memoryStall), Disk: f.orZero(diskStall), Steal: f.orZero(steal)}
+	return health.Stalls{Span: s.span, CPU: f.orZero(cpuStall), Memory: f.orZero(memoryStall), Disk: f.orZero(diskStall), Steal: f.orZero(cpuSteal)}
 }
 
-func stallsOf(f figures) api.Stalls {
-	return api.Stalls{CPU: known(f[cpuStall]), Memory: known(f[memoryStall]), Disk: known(f[diskStall]), Steal: known(f[steal])}
+func toAPIStalls(f measureValues) api.Stalls {
+	return api.Stalls{CPU: roundedOrNil(f[cpuStall]), Memory: roundedOrNil(f[memoryStall]), Disk: roundedOrNil(f[diskStall]), Steal: roundedOrNil(f[cpuSteal])}
 }

@@ -17,7 +17,7 @@ var (
 	epoch = time.Unix(1_500_000_000, 0)
 	web   = Service{"shop", "web"}
 
-	unmeasured = machine{totals: unknown}
+	unmeasured = machineCounters{totals: unknownValues}
 )
 
 // having returns a State with instances SERVICE.VERSION on node n.
@@ -44,7 +44,7 @@ func wantJSON(t *testing.T, what string, v any, want string) {
 
 func TestTotalsBeginAtZeroAndNeverFall(t *testing.T) {
 	t.Parallel()
-	l := newLedger("n", epoch)
+	l := newUsageLedger("n", epoch)
 	for _, step := range []struct {
 		what     string
 		starts   []Start
@@ -63,7 +63,7 @@ func TestTotalsBeginAtZeroAndNeverFall(t *testing.T) {
 	} {
 		l.add(having("web.1", "web.2"), Counters{Measured: step.starts != nil, Starts: step.starts, Traffic: map[int]api.Traffic{80: {Sent: step.sent}},
 			Restarts: map[string]int{"n/web.1": step.restarts}}, unmeasured, l.at.Add(10*time.Second))
-		r := l.reading()
+		r := l.currentReading()
 		total := r.Services[web]
 		wantJSON(t, step.what, []any{total.CPUSeconds, total.Sent, total.Restarts, total.Memory, r.Instances["n/web.1"].Used.CPU}, step.want)
 	}
@@ -74,7 +74,7 @@ func TestTotalsBeginAtZeroAndNeverFall(t *testing.T) {
 
 func TestHistory(t *testing.T) {
 	t.Parallel()
-	l, h := newLedger("n", epoch), newHistory(epoch)
+	l, h := newUsageLedger("n", epoch), newRecentHistory(epoch)
 	measure := func(after time.Duration, instance string, starts ...Start) {
 		l.add(having(instance), Counters{Measured: true, Starts: starts}, unmeasured, l.at.Add(after))
 		h.add(l.last)
@@ -86,13 +86,13 @@ func TestHistory(t *testing.T) {
 	measure(Step, "web.2")                           // it sleeps
 	measure(2*Step, "web.2", start("web.2", "b", 0)) // the agent was paused
 	measure(Step, "other.1")                         // it has moved away
-	got := h.until(web, l.at)
+	got := h.seriesEndingAt(web, l.at)
 	wantJSON(t, "processor", got.CPU[Points-7:], "[null,1,0.2,null,null,0,null]")
 	if got.Sent != nil || !Fits(got) || Fits(api.UsageSeries{CPU: got.CPU[1:]}) {
 		t.Errorf("%+v", got)
 	}
 	measure(time.Hour-3*Step, "web.3", start("web.3", "", 0))
-	wantJSON(t, "an hour later", h.until(web, l.at).Memory, "[null,100,"+strings.Repeat("null,", Points-3)+"100]")
+	wantJSON(t, "an hour later", h.seriesEndingAt(web, l.at).Memory, "[null,100,"+strings.Repeat("null,", Points-3)+"100]")
 	if measure(time.Hour, "other.1"); len(h.closed) != 1 {
 		t.Error("it is never forgotten")
 	}

@@ -14,20 +14,20 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// memoryOptions bound what a sandbox may write outside its shared directories, which is kept in memory.
-const memoryOptions = "size=512m,mode=0755"
+// tmpfsOptions limit the size of the tmpfs that takes everything a sandbox writes outside its shared directories.
+const tmpfsOptions = "size=512m,mode=0755"
 
 var (
-	// replaced are the directories that a sandbox does not get through an overlay.
-	replaced = []string{"/dev", "/proc", "/sys"}
-	// skippedTypes begin the names of file systems that appear empty: they may hang, or are the roots of containers.
-	skippedTypes = []string{"autofs", "ceph", "cifs", "fuse", "nfs", "nsfs", "overlay", "smb"}
-	devices      = []string{"null", "zero", "full", "random", "urandom", "tty"}
-	deviceLinks  = map[string]string{"fd": "/proc/self/fd", "stdin": "fd/0", "stdout": "fd/1", "stderr": "fd/2", "ptmx": "pts/ptmx"}
+	// specialDirs are mounted separately in a sandbox, instead of through an overlay.
+	specialDirs = []string{"/dev", "/proc", "/sys"}
+	// skippedFSTypePrefixes match the file system types that appear as empty directories in a sandbox: they may hang, or are container roots.
+	skippedFSTypePrefixes = []string{"autofs", "ceph", "cifs", "fuse", "nfs", "nsfs", "overlay", "smb"}
+	devices               = []string{"null", "zero", "full", "random", "urandom", "tty"}
+	deviceLinks           = map[string]string{"fd": "/proc/self/fd", "stdin": "fd/0", "stdout": "fd/1", "stderr": "fd/2", "ptmx": "pts/ptmx"}
 )
 
-// root is the new root directory while it is made, relative to Spec.Dir.
-const root = "root"
+// newRootDir is where the sandbox's root directory is assembled, relative to Spec.Dir.
+const newRootDir = "root"
 
 // changeRoot replaces the root directory of this mount namespace.
 func changeRoot(spec Spec) error {
@@ -38,7 +38,7 @@ func changeRoot(spec Spec) error {
 	if err != nil {
 		return err
 	}
-	shared, trees := append(slices.Clone(spec.Shared), Shared{self, program}), []int{}
+	shared, trees := append(slices.Clone(spec.Shared), Shared{self, executablePath}), []int{}
 	for _, s := range shared {
 		tree, err := unix.OpenTree(unix.AT_FDCWD, s.From, unix.OPEN_TREE_CLONE|unix.OPEN_TREE_CLOEXEC)
 		if err != nil {
@@ -49,11 +49,11 @@ func changeRoot(spec Spec) error {
 	if err := makeRoot(spec.Dir); err != nil {
 		return err
 	}
-	if err := pivot(); err != nil {
+	if err := pivotRoot(); err != nil {
 		return fmt.Errorf("leave the machine's root directory: %w", err)
 	}
-	for i, s := range shared { // only now can no path lead to the machine
-		if err := attach(trees[i], s.At); err != nil {
+	for i, s := range shared { // attach only after the pivot, when no symlink can lead to the host's files
+		if err := attachMount(trees[i], s.At); err != nil {
 			return &fs.PathError{Op: "share", Path: s.At, Err: err}
 		}
 	}
@@ -65,19 +65,19 @@ func makeRoot(dir string) error {
 	if err != nil {
 		return err
 	}
-	if err := cmp.Or(mount("tmpfs", dir, "tmpfs", 0, memoryOptions), os.Chdir(dir)); err != nil {
+	if err := cmp.Or(mount("tmpfs", dir, "tmpfs", 0, tmpfsOptions), os.Chdir(dir)); err != nil {
 		return err
 	}
-	if err := cmp.Or(os.Mkdir(root, 0o755), mount(root, root, "", unix.MS_BIND, "")); err != nil {
+	if err := cmp.Or(os.Mkdir(newRootDir, 0o755), mount(newRootDir, newRootDir, "", unix.MS_BIND, "")); err != nil {
 		return err
 	}
-	m := mirror{types: mountTypes(string(table))}
-	m.showEntries("/")
-	if programs, _ := os.ReadDir(root + "/usr"); len(programs) == 0 {
+	m := hostOverlay{types: mountTypes(string(table))}
+	m.exposeDirEntries("/")
+	if programs, _ := os.ReadDir(newRootDir + "/usr"); len(programs) == 0 {
 		return errors.Join(errors.New("the machine's programs cannot be mounted into the sandbox with overlayfs"), m.failed)
 	}
-	return cmp.Or(makeDevices(), mount("proc", root+"/proc", "proc", unix.MS_NOSUID|unix.MS_NODEV|unix.MS_NOEXEC, ""),
-		mount("/sys", root+"/sys", "", unix.MS_BIND|unix.MS_REC, ""), readOnly(root+"/sys")) // control groups stay writable, for limits
+	return cmp.Or(makeDevices(), mount("proc", newRootDir+"/proc", "proc", unix.MS_NOSUID|unix.MS_NODEV|unix.MS_NOEXEC, ""),
+		mount("/sys", newRootDir+"/sys", "", unix.MS_BIND|unix.MS_REC, ""), remountReadOnly(newRootDir+"/sys")) // the cgroup mounts below /sys stay writable, so that limits can be set
 }
 
 // mountTypes returns the types of file systems by mount point, from the text of /proc/self/mounts.
@@ -92,24 +92,24 @@ func mountTypes(table string) map[string]string {
 	return types
 }
 
-// mirror shows the machine's files below root. What it cannot show is missing there.
-type mirror struct {
+// hostOverlay makes the host's files visible in the sandbox's root directory. Files that it cannot mount are left out.
+type hostOverlay struct {
 	types  map[string]string
 	layers int
-	failed error // of the last overlay that could not be mounted
+	failed error // error of the last overlay that could not be mounted
 }
 
-func (m *mirror) showEntries(dir string) {
+func (m *hostOverlay) exposeDirEntries(dir string) {
 	entries, _ := os.ReadDir(dir)
 	for _, e := range entries {
-		m.show(filepath.Join(dir, e.Name()))
+		m.exposePath(filepath.Join(dir, e.Name()))
 	}
 }
 
-func (m *mirror) show(path string) {
+func (m *hostOverlay) exposePath(path string) {
 	skipped := func(prefix string) bool { return strings.HasPrefix(m.types[path], prefix) }
-	if slices.Contains(replaced, path) || slices.ContainsFunc(skippedTypes, skipped) && path != "/usr" && path != "/etc" {
-		_ = os.Mkdir(root+path, 0o755)
+	if slices.Contains(specialDirs, path) || slices.ContainsFunc(skippedFSTypePrefixes, skipped) && path != "/usr" && path != "/etc" {
+		_ = os.Mkdir(newRootDir+path, 0o755)
 		return
 	}
 	var st unix.Stat_t
@@ -119,33 +119,33 @@ func (m *mirror) show(path string) {
 	switch st.Mode & unix.S_IFMT {
 	case unix.S_IFLNK:
 		if target, err := os.Readlink(path); err == nil {
-			_ = os.Symlink(target, root+path)
+			_ = os.Symlink(target, newRootDir+path)
 		}
 	case unix.S_IFREG:
-		if bindFile(path) == nil && readOnly(root+path) != nil {
-			_ = unix.Unmount(root+path, unix.MNT_DETACH)
+		if bindFile(path) == nil && remountReadOnly(newRootDir+path) != nil {
+			_ = unix.Unmount(newRootDir+path, unix.MNT_DETACH)
 		}
 	case unix.S_IFDIR:
-		m.showDir(path, st)
+		m.exposeDir(path, st)
 	}
 }
 
-func (m *mirror) showDir(dir string, st unix.Stat_t) {
-	makeDirLike(root+dir, st)
-	switch below, err := m.mountsBelow(dir), m.overlay(dir, st); {
+func (m *hostOverlay) exposeDir(dir string, st unix.Stat_t) {
+	mkdirWithOwnerAndMode(newRootDir+dir, st)
+	switch below, err := m.mountsBelow(dir), m.mountOverlay(dir, st); {
 	case err == nil:
 		for _, path := range below {
-			m.show(path)
+			m.exposePath(path)
 		}
 	case len(below) > 0: // without root, the kernel refuses an overlay that would uncover what a mount hides
-		m.showEntries(dir)
+		m.exposeDirEntries(dir)
 	default:
 		m.failed = err
 	}
 }
 
-// mountsBelow returns the mount points below dir that lie below no other of them.
-func (m *mirror) mountsBelow(dir string) (points []string) {
+// mountsBelow returns the topmost mount points inside dir, leaving out mounts that are nested in other mounts.
+func (m *hostOverlay) mountsBelow(dir string) (points []string) {
 	for point := range m.types {
 		above := filepath.Dir(point)
 		for len(above) > len(dir) && m.types[above] == "" {
@@ -158,31 +158,31 @@ func (m *mirror) mountsBelow(dir string) (points []string) {
 	return points
 }
 
-func (m *mirror) overlay(dir string, st unix.Stat_t) error {
-	lower, err := unix.Open(dir, unix.O_PATH|unix.O_DIRECTORY|unix.O_NOFOLLOW|unix.O_CLOEXEC, 0) // so that no name has to be quoted
+func (m *hostOverlay) mountOverlay(dir string, st unix.Stat_t) error {
+	lower, err := unix.Open(dir, unix.O_PATH|unix.O_DIRECTORY|unix.O_NOFOLLOW|unix.O_CLOEXEC, 0) // passing a descriptor avoids quoting the path in the mount options
 	if err != nil {
 		return err
 	}
 	defer unix.Close(lower)
 	m.layers++
 	upper, work := "upper"+strconv.Itoa(m.layers), "work"+strconv.Itoa(m.layers)
-	makeDirLike(upper, st)
+	mkdirWithOwnerAndMode(upper, st)
 	options := fmt.Sprintf("lowerdir=/proc/self/fd/%d,upperdir=%s,workdir=%s", lower, upper, work)
 	if os.Geteuid() != 0 {
 		options += ",userxattr"
 	}
-	return cmp.Or(os.Mkdir(work, 0o700), mount("overlay", root+dir, "overlay", unix.MS_NOSUID|unix.MS_NODEV, options))
+	return cmp.Or(os.Mkdir(work, 0o700), mount("overlay", newRootDir+dir, "overlay", unix.MS_NOSUID|unix.MS_NODEV, options))
 }
 
-func makeDirLike(dir string, st unix.Stat_t) {
+func mkdirWithOwnerAndMode(dir string, st unix.Stat_t) {
 	if os.Mkdir(dir, 0o700) == nil {
-		_ = os.Chown(dir, int(st.Uid), int(st.Gid)) // only root can
+		_ = os.Chown(dir, int(st.Uid), int(st.Gid)) // fails unless this process is root
 		_ = unix.Chmod(dir, st.Mode&^unix.S_IFMT)
 	}
 }
 
 func makeDevices() (err error) {
-	const dev = root + "/dev/"
+	const dev = newRootDir + "/dev/"
 	for _, name := range devices {
 		err = errors.Join(err, bindFile("/dev/"+name))
 	}
@@ -194,23 +194,23 @@ func makeDevices() (err error) {
 }
 
 func bindFile(path string) error {
-	_ = unix.Mknod(root+path, unix.S_IFREG, 0) // an overlay may show it already
-	return mount(path, root+path, "", unix.MS_BIND, "")
+	_ = unix.Mknod(newRootDir+path, unix.S_IFREG, 0) // the file may already be visible through an overlay
+	return mount(path, newRootDir+path, "", unix.MS_BIND, "")
 }
 
-func readOnly(point string) error {
+func remountReadOnly(point string) error {
 	return os.NewSyscallError("mount_setattr", unix.MountSetattr(unix.AT_FDCWD, point, 0, &unix.MountAttr{Attr_set: unix.MOUNT_ATTR_RDONLY}))
 }
 
 func mount(from, at, typ string, flags uintptr, options string) error {
 	if err := unix.Mount(from, at, typ, flags, options); err != nil {
-		return &fs.PathError{Op: "mount " + from + " at", Path: strings.TrimPrefix(at, root), Err: err}
+		return &fs.PathError{Op: "mount " + from + " at", Path: strings.TrimPrefix(at, newRootDir), Err: err}
 	}
 	return nil
 }
 
-func pivot() error {
-	if err := unix.Chdir(root); err != nil {
+func pivotRoot() error {
+	if err := unix.Chdir(newRootDir); err != nil {
 		return err
 	}
 	if err := unix.PivotRoot(".", "."); err != nil {
@@ -219,10 +219,10 @@ func pivot() error {
 	return cmp.Or(unix.Unmount(".", unix.MNT_DETACH), unix.Chdir("/"))
 }
 
-// attach mounts a detached directory, or the program.
-func attach(tree int, at string) error {
+// attachMount mounts a detached mount tree (a shared directory or this executable) at the given path.
+func attachMount(tree int, at string) error {
 	var err error
-	if at == program {
+	if at == executablePath {
 		err = cmp.Or(os.MkdirAll(Own, 0o755), os.WriteFile(at, nil, 0o600))
 	} else {
 		err = os.MkdirAll(at, 0o755)

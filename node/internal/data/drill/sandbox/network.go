@@ -14,7 +14,7 @@ import (
 
 var loopback = &netlink.Device{LinkAttrs: netlink.LinkAttrs{Name: "lo", Index: 1}}
 
-// setUpNetwork switches the loopback on, and makes the hosts lead to it.
+// setUpNetwork brings up the loopback interface, and makes the given addresses and host names lead to it.
 func setUpNetwork(hosts []string) error {
 	if err := netlink.LinkSetUp(loopback); err != nil {
 		return err
@@ -36,22 +36,21 @@ func setUpNetwork(hosts []string) error {
 			return fmt.Errorf("add the address %s: %w", host, err)
 		}
 	}
-	return addNames(names)
+	return prependToEtcHosts(names)
 }
 
 func addAddress(ip netip.Addr) error {
 	if err := netlink.AddrAdd(loopback, &netlink.Addr{IPNet: netlink.NewIPNet(ip.AsSlice())}); err != nil || ip.Is4() {
 		return err
 	}
-	return os.WriteFile("/proc/sys/net/ipv6/ip_nonlocal_bind", []byte("1"), 0) // the address is tentative for a moment
+	return os.WriteFile("/proc/sys/net/ipv6/ip_nonlocal_bind", []byte("1"), 0) // a new IPv6 address is briefly tentative, and could not be bound
 }
 
-// addNames puts lines before those of /etc/hosts.
-func addNames(lines []byte) error {
+func prependToEtcHosts(lines []byte) error {
 	if len(lines) == 0 {
 		return nil
 	}
-	known, _ := os.ReadFile("/etc/hosts") // the mount fails if there is none
+	known, _ := os.ReadFile("/etc/hosts") // if the file is missing, the mount below fails
 	if err := os.WriteFile(Own+"/hosts", append(lines, known...), 0o644); err != nil {
 		return err
 	}

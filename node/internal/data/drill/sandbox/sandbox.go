@@ -1,11 +1,10 @@
-// Package sandbox runs a work of this program (see runner.Work) in a likeness of the machine, from which nothing leads to
-// the real one.
+// Package sandbox runs a subcommand of this program (see runner.Work) in an isolated imitation of the host.
 //
-// The work is process 1 of new namespaces, so all its children end with it, and it ends with the caller. Its only network
-// interface is a loopback, which may carry the addresses of other machines. It sees the machine's files through overlays:
-// what it changes is lost, and the machine's Unix sockets and pipes lead nowhere. A read-only mount would leave those open.
+// The subcommand is process 1 of new namespaces, so its children end with it, and it ends with the caller. Its only network interface is a loopback,
+// which may carry the addresses of other machines. It sees the host's files through overlays, so its changes are discarded, and the host's Unix
+// sockets and pipes are not connected. A read-only mount would leave those reachable.
 //
-// The work keeps the caller's rights. A program of root can leave a sandbox on purpose.
+// The subcommand keeps the caller's privileges. A program that runs as root can deliberately escape a sandbox.
 package sandbox
 
 import (
@@ -23,29 +22,29 @@ import (
 	"github.com/isonomia-mesh/isonomia/activate/runner"
 )
 
-// Own is a directory that only sandboxes have.
+// Own is the directory for a sandbox's own files. It does not exist on the host.
 const Own = "/.sandbox"
 
 const (
-	program   = Own + "/isonomia"
-	setupWork = "sandbox"
+	executablePath  = Own + "/isonomia"
+	setupSubcommand = "sandbox"
 )
 
-// Spec describes a sandbox. Every user of the machine can read it.
+// Spec describes a sandbox. It is passed on the command line, so every user of the machine can read it.
 type Spec struct {
 	Work    string
 	Timeout time.Duration
-	Dir     string   // an empty directory, which stays empty
-	Shared  []Shared // in order
-	Hosts   []string // addresses and names that lead to the loopback
+	Dir     string   // an empty host directory to mount on; it stays empty
+	Shared  []Shared // mounted in this order
+	Hosts   []string // addresses and host names that lead to the sandbox's loopback interface
 }
 
-// Shared is a directory of the machine that the work may really change.
+// Shared is a host directory that is mounted into the sandbox. Changes to it are kept.
 type Shared struct{ From, At string }
 
-func init() { runner.Work(setupWork, enter) }
+func init() { runner.Work(setupSubcommand, setUpAndExec) }
 
-// Run runs the work. When it returns, no process of the sandbox is left.
+// Run runs the subcommand spec.Work in a new sandbox. When Run returns, all processes of the sandbox have ended.
 func Run(ctx context.Context, spec Spec, stdin io.Reader, stdout io.Writer) error {
 	if err := Available(); err != nil {
 		return err
@@ -54,11 +53,11 @@ func Run(ctx context.Context, spec Spec, stdin io.Reader, stdout io.Writer) erro
 	if err != nil {
 		return err
 	}
-	return runner.Run(ctx, runner.Command{Program: runner.Self, Args: []string{setupWork, string(text)},
+	return runner.Run(ctx, runner.Command{Program: runner.Self, Args: []string{setupSubcommand, string(text)},
 		Isolated: true, SetsUp: true, Timeout: spec.Timeout, Stdin: stdin, Stdout: stdout})
 }
 
-// Available returns why this process cannot make a sandbox.
+// Available returns an error if this process cannot create a sandbox.
 func Available() error {
 	if !runner.CanIsolate() {
 		return errors.New("this agent is not permitted to create the namespaces that isolate a service from production")
@@ -66,8 +65,8 @@ func Available() error {
 	return nil
 }
 
-// enter furnishes the new namespaces, and becomes the work. It runs on the main thread, as all of init does.
-func enter(args []string) error {
+// setUpAndExec sets up files and network in the new namespaces, and executes the subcommand. It runs during init, and so on the main thread.
+func setUpAndExec(args []string) error {
 	var spec Spec
 	if len(args) != 1 || json.Unmarshal([]byte(args[0]), &spec) != nil || os.Getpid() != 1 {
 		return errors.New("a sandbox must be started with its configuration, and in its own namespaces")
@@ -79,9 +78,9 @@ func enter(args []string) error {
 	if err := setUpNetwork(spec.Hosts); err != nil {
 		return fmt.Errorf("make the network of a sandbox: %w", err)
 	}
-	_ = os.WriteFile("/proc/self/oom_score_adj", fmt.Append(nil, confine.ChoreScore), 0) // the kernel should kill these before a service
+	_ = os.WriteFile("/proc/self/oom_score_adj", fmt.Append(nil, confine.ChoreScore), 0) // when memory runs out, the kernel should kill the sandbox before any service
 	if err := unix.Prctl(unix.PR_CAP_AMBIENT, unix.PR_CAP_AMBIENT_CLEAR_ALL, 0, 0, 0); err != nil {
 		return fmt.Errorf("drop the privilege to mount file systems: %w", err)
 	}
-	return unix.Exec(program, []string{runner.Self, spec.Work}, os.Environ())
+	return unix.Exec(executablePath, []string{runner.Self, spec.Work}, os.Environ())
 }
