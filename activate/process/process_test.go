@@ -424,6 +424,16 @@ func TestPrepareNamesWhoHasThePort(t *testing.T) {
 	if err := r.Prepare(t.Context(), in); err != nil {
 		t.Errorf("the row it replaces has the port: %v", err)
 	}
+	in = r.server("serve")
+	in.ID, in.Replaces = "row/bound", []string{old.ID}
+	for _, port := range in.Spec.Ports {
+		if err := r.keeper.SetAddress(t.Context(), keeper.Address{Host: in.Spec.Host, Port: port}); err != nil {
+			t.Fatal(err)
+		}
+	}
+	if err := r.Prepare(t.Context(), in); err != nil {
+		t.Errorf("the keeper has the port for the row that it replaces: %v", err)
+	}
 }
 
 func TestKeeperGone(t *testing.T) {

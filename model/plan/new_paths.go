@@ -1,10 +1,12 @@
 package plan
 
 import (
+	"cmp"
 	"slices"
 
 	"github.com/isonomia-mesh/isonomia/model/config"
 	"github.com/isonomia-mesh/isonomia/model/rights"
+	"github.com/isonomia-mesh/isonomia/model/state"
 )
 
 // newPaths returns InstanceSpec.NewPaths. A path that a service of the system has used is missing because its disk is, so only a
@@ -24,4 +26,19 @@ func (c *composer) newPaths(s *config.Service, node string) (paths []string) {
 	}
 	slices.Sort(paths) // a directory comes before those in it
 	return slices.Compact(paths)
+}
+
+// rivalCreator returns another service that may create the path to which u writes, or "". A new directory belongs to the service
+// that starts first, and two services have different ids there unless both use the node's.
+func (p *Plan) rivalCreator(u PathUse) string {
+	if u.ReadOnly || slices.Contains(rights.NodeOwners(u.Instance.Spec.Launch), u.From) {
+		return ""
+	}
+	idsOf := func(r state.InstanceSpec) string { return cmp.Or(r.Spec.Launch.Container.NetworkOf, r.Service) } // a neighbour has its owner's
+	for _, other := range p.Paths {
+		if r := other.Instance; r.Node == u.Instance.Node && idsOf(r) != idsOf(u.Instance) && slices.Contains(r.NewPaths, u.From) {
+			return r.Service
+		}
+	}
+	return ""
 }

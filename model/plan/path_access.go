@@ -54,6 +54,10 @@ func (p *Plan) JudgePath(s *state.State, u PathUse, facts map[string]PathFacts, 
 				Hint: fmt.Sprintf("Copy the data first, or pin the service to %[1]s. In a Compose file: x-isonomia: {placement: {nodes: [%[1]s]}}.", s.NodeName(id))}
 		}
 	}
+	if rival := p.rivalCreator(u); willBeCreated && rival != "" {
+		return PathProblem{Text: fmt.Sprintf("%s does not exist, and will be created as an empty directory that %s cannot write to if %s starts first", where, service, rival),
+			Hint: fmt.Sprintf("To share the directory, start that node's agent with --allow-owners %s before you deploy, or use a named volume. If that path should have data already, mount its disk first.", u.From)}
+	}
 	if willBeCreated {
 		return PathProblem{Text: fmt.Sprintf("%s, which %s mounts, does not exist, and will be created as an empty directory", where, service),
 			Hint: "If that path should have data already, mount its disk first."}

@@ -46,6 +46,17 @@ func imageCluster(t *testing.T, text string) *modeltest.Cluster {
 	return c
 }
 
+func TestContainerOnHostNetworkStopsBeforeItsPortIsPublished(t *testing.T) {
+	t.Parallel()
+	old := imageCluster(t, imageService("web", "")).Instance("web").InstanceSpec
+	next := old
+	old.Spec.Ports, old.Spec.Launch.Container.HostNetwork = nil, true
+	next.Spec.Ports, next.Spec.Floating = map[string]int{"http": 9200}, true
+	if why := state.WhyAlone(next, old); why != "the one that runs uses the node's network" {
+		t.Errorf("the reason to stop first is %q", why)
+	}
+}
+
 func TestWriterOfMountStopsFirst(t *testing.T) {
 	t.Parallel()
 	for more, want := range map[string]string{

@@ -13,7 +13,10 @@ import (
 // TunDevice may be used by any container without permission, because its interfaces are created in the container's own network namespace.
 const TunDevice = "/dev/net/tun"
 
-// Device is a device file of the node, or a directory of device files, that is passed into a container.
+// nullDevice needs no permission, because every container has it already.
+const nullDevice = "/dev/null"
+
+// Device is a device file of the node, or a directory of device files, that a container gets.
 type Device struct {
 	From, At string
 	Access   string // "r", "w" or "rw"
@@ -65,7 +68,7 @@ func IsDiskOrMemory(name string) bool { return diskOrMemoryPathPattern.MatchStri
 // withContainerRights adds the permissions that only a container can request: devices, the host network and privileged mode.
 func (a Asked) withContainerRights(c state.Container) Asked {
 	for _, d := range Devices(c) {
-		if d.From != TunDevice && !slices.Contains(a.Devices, d.From) {
+		if d.From != TunDevice && d.From != nullDevice && !slices.Contains(a.Devices, d.From) {
 			a.Devices = append(a.Devices, d.From)
 		}
 	}

@@ -142,6 +142,8 @@ func WhyAlone(r, o InstanceSpec) string {
 		return "it does not get its port from self.port"
 	case bound(o):
 		return "the one that runs has its port to itself"
+	case o.Spec.Launch.Container.HostNetwork && len(r.Spec.Ports) > 0: // no instance has that network before SidecarVersion
+		return "the one that runs uses the node's network"
 	}
 	return ""
 }

@@ -50,7 +50,7 @@ func (i *instances) setAllowedDevices(s *activate.Spec) {
 	}
 	var kept []string
 	for _, d := range rights.Devices(s.Launch.Container) {
-		if d.From == rights.TunDevice {
+		if d.From == rights.TunDevice || d.From == "/dev/null" {
 			kept = append(kept, d.String())
 		}
 	}

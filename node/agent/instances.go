@@ -148,6 +148,7 @@ func (i *instances) of(s *state.State, r state.InstanceSpec, claim uint64) activ
 		}
 	}
 	in = i.withSecrets(s, r, in).WithPlaces()
+	in.Replaces = predecessorsOnHostNetwork(s, r)
 	for name, port := range r.Spec.Ports {
 		if r.Closes(name) && r.Spec.Sockets[name] == "" {
 			in.Spec.Closed = append(in.Spec.Closed, port)

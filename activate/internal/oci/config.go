@@ -123,7 +123,9 @@ func (c Config) sysctls() map[string]string {
 	}
 	for _, line := range lines(c.Options.Sysctls) {
 		name, value, _ := strings.Cut(line, "=")
-		all[name] = value
+		if all[name] = value; name == "net.ipv4.ping_group_range" {
+			all[name] = c.GIDs.pingRange(value)
+		}
 	}
 	return all
 }

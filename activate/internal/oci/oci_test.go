@@ -58,6 +58,18 @@ func TestCapabilities(t *testing.T) {
 	}
 }
 
+func TestPingRangeFitsTheMappedGroups(t *testing.T) {
+	const name = "net.ipv4.ping_group_range"
+	for written, want := range map[string]string{
+		"0 2147483647": "20 65535", "0\t65535": "20 65535", "20 30": "20 30", "100 2147483647": "100 65535", "1 0": "1 0", "all": "all",
+	} {
+		c := Config{GIDs: Mapping{Main: 20}, Options: state.Container{Sysctls: name + "=" + written}}
+		if got := c.sysctls()[name]; got != want {
+			t.Errorf("%q becomes %q, want %q", written, got, want)
+		}
+	}
+}
+
 func TestUlimitsStayBelowTheKeepers(t *testing.T) {
 	for given, want := range map[string]string{
 		"memlock -1 -1":  "[{RLIMIT_MEMLOCK 500 500} {RLIMIT_NOFILE 500 500}]",

@@ -39,3 +39,22 @@ func TestOptionalSettingsWaitForAChangeOfTheService(t *testing.T) {
 	has(t, fresh, with...)
 	has(t, translate(file, flagged, fresh), with...)
 }
+
+func TestNullDeviceHidesAFile(t *testing.T) {
+	t.Parallel()
+	const file = web + "    volumes: ['/dev/null:/etc/a.conf:ro']\n"
+	const device = `devices = ["/dev/null:/etc/a.conf:rw"]`
+	translate := func(yaml string, deployed *Model) *Model {
+		p := load(t, yaml, nil)
+		p.WritableFiles, p.Nodes = true, []api.ContainerRights{{}}
+		p.deployed.Model = string(deployed.Source.Files[ModelFile])
+		return p.TranslateForNodes(nil)
+	}
+	old := load(t, file, nil).Translate(nil) // the cluster is of an earlier release
+	has(t, translate(file, old), "mounts", "!devices")
+	fresh := translate(file, &Model{})
+	has(t, fresh, device, "!mounts")
+	has(t, translate(file, fresh), device, "!mounts")
+	has(t, translate(file+"    user: '5'", old), device, "!mounts")
+	newSite(t).run(file) // its nodes allow no devices
+}

@@ -150,3 +150,21 @@ func TestPlansCheckPaths(t *testing.T) {
 		}
 	}
 }
+
+func TestPlanSaysThatANewDirectoryHasOneWriter(t *testing.T) {
+	t.Parallel()
+	const other = "  other: {image: web, volumes: ['/srv/data:/data']}\n"
+	for more, warns := range map[string]bool{
+		other + "x-isonomia: {path_owners: service}": true,
+		other + "x-isonomia: {path_owners: node}":    false,
+		"x-isonomia: {path_owners: service}":         false,
+	} {
+		c := newSite(t)
+		p := c.run(writer + more)
+		use := p.Paths[0]
+		got := p.JudgePath(c.S, use, map[string]plan.PathFacts{use.Instance.Node: {Missing: true, Creatable: true}}, "")
+		if got.Fatal || strings.Contains(got.Hint, "--allow-owners /srv/data") != warns {
+			t.Errorf("%s: %+v", more, got)
+		}
+	}
+}

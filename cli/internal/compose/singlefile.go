@@ -28,6 +28,9 @@ func (t *translator) mountProjectFile(s *service, m mount) {
 	case !m.ReadOnly && !isCopied:
 		t.warn(m.at, "Add :ro to the mount, or :rw if the program must write to the file.", "%s is mounted read-only, and each deploy copies your edits of the file to the cluster", shown)
 	}
+	if isCopied && !private {
+		t.warnOfSeparateCopies(s, m)
+	}
 	t.mountLocalFiles(m.at, m.Source, m.Target, isCopied)
 }
 

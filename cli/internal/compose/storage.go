@@ -132,7 +132,7 @@ func (t *translator) writeMounts(s *service) {
 			s.tmpfs = append(s.tmpfs, formatTmpfs(m))
 		case m.Type != types.VolumeTypeBind:
 			t.fail(m.at, "Use the mount type volume, bind or tmpfs.", "a mount cannot have the type %q", m.Type)
-		case t.convertDeviceMount(s, m):
+		case t.mountsNullDevice(s, m), t.convertDeviceMount(s, m):
 		case t.isProjectMount(m):
 			t.mountProjectPath(s, m)
 		default:
