@@ -15,13 +15,13 @@ import (
 
 // Adopter is a module whose services can take over existing data.
 type Adopter interface {
-	// Adopts names what an instance is about to take over; "": nothing.
+	// Adopts describes the existing data that the instance is about to take over, or returns "" if there is none.
 	Adopts(ctx context.Context, in Instance) (string, error)
 }
 
 // Archiver is a module whose running servers are saved as chains: a base backup and all WAL since. See types.Type.Archives.
 type Archiver interface {
-	// Spool returns that of the server in a state directory.
+	// Spool returns the WAL spool of the server whose data is in stateDir.
 	Spool(stateDir string) engine.Spool
 	// ChainSource returns the running primary of an instance. It changes nothing.
 	ChainSource(ctx context.Context, in Instance) (engine.ChainSource, error)
@@ -33,13 +33,13 @@ type Armer interface {
 	Arm(ctx context.Context, in Instance) error
 }
 
-// CarriedLister is a module whose states can lie in a Carrier, and so reach a node that has no mark of them.
+// CarriedLister is a module whose data can be stored inside another service (a Carrier), and so arrive on a node that has no record of it.
 type CarriedLister interface {
-	// CarriedBy returns the states in a running carrier. Each has what Delete needs, except its StateDir.
+	// CarriedBy lists the instances whose data is stored in the running carrier. Each has the fields that Delete needs, except StateDir.
 	CarriedBy(ctx context.Context, carrier Instance, sockets string) ([]Instance, error)
 }
 
-// Carrier is a module whose servers contain the states of other services. See types.Type.Carries.
+// Carrier is a module whose servers store the data of other services, as a database server does. See types.Type.Carries.
 type Carrier interface {
 	// Sockets returns Instance.CarrierSockets for the server in a state directory. It is a child of that directory.
 	Sockets(stateDir string) string
@@ -49,48 +49,48 @@ type Carrier interface {
 
 // CollationReader is a module whose servers have indexes that depend on how their machine sorts texts.
 type CollationReader interface {
-	// Collations asks the running primary in a state directory.
+	// Collations asks the running primary in stateDir which collations (sort orders) it uses.
 	Collations(ctx context.Context, stateDir string) (types.CollationUse, error)
 }
 
-// DataLocator is a module whose states lie in a server's directory.
+// DataLocator is a module whose service data is stored in a database server's directory.
 type DataLocator interface {
-	// DataDir returns that directory, so that its free space can be checked.
+	// DataDir returns the server's data directory, so that the caller can check its free space.
 	DataDir(ctx context.Context, in Instance) (string, error)
 }
 
-// FileState is a module whose states are plain files, which can be checked for and copied whatever they contain.
+// FileState is a module whose service data is plain files, which can be checked for presence and copied even if they are damaged.
 type FileState interface {
-	// Missing names what should be there and is not; "" if all is.
+	// Missing names the expected files that do not exist, or returns "" if nothing is missing.
 	Missing(in Instance) (string, error)
-	// Raw dumps a stopped state without validating it.
+	// Raw dumps the files of a stopped service without validating them.
 	Raw(in Instance) (Payload, error)
 }
 
 // HealthChecker is a module that can ask a running instance whether it is well.
 type HealthChecker interface {
-	// Check probes once.
+	// Check runs the instance's health check once.
 	Check(ctx context.Context, in Instance) error
 }
 
-// Visitable is a module whose instances can be asked as the ingress would ask them.
+// Visitable is a module whose instances can be probed with a request like those that the ingress sends.
 type Visitable interface {
 	// Visit connects to a running instance. With request it also sends the visit's request, and returns the status.
 	Visit(ctx context.Context, in Instance, v state.Visit, request bool) (status int, err error)
 }
 
-// ErrNotRunning says that there is no process to visit.
+// ErrNotRunning is returned when an operation needs the instance's process, and the process is not running.
 var ErrNotRunning = errors.New("the instance is not running")
 
-// UnreachableError says that a visit got no connection.
+// UnreachableError reports that Visit could not connect to the instance.
 type UnreachableError struct{ Err error }
 
 func (e UnreachableError) Error() string { return e.Err.Error() }
 func (e UnreachableError) Unwrap() error { return e.Err }
 
-// Launcher is a module whose starts queue for the keeper.
+// Launcher is a module whose process starts wait in a queue for the keeper (process supervisor).
 type Launcher interface {
-	// Launching reports whether a start is being launched, or waits for that.
+	// Launching reports whether a process is being started, or is queued to be started.
 	Launching() bool
 }
 
@@ -108,13 +108,13 @@ type Locker interface {
 
 // LoginSetter is a module whose instances have logins.
 type LoginSetter interface {
-	// SetLogins makes the logins of a running instance those of in.Logins.
+	// SetLogins updates the database accounts of a running instance to match in.Logins.
 	SetLogins(ctx context.Context, in Instance) error
 }
 
 // OutputReader is a module that knows what its instances have printed.
 type OutputReader interface {
-	// Output returns the last lines.
+	// Output returns the last lines that the instance has printed.
 	Output(ctx context.Context, in Instance) ([]string, error)
 }
 
@@ -126,25 +126,24 @@ type Reloader interface {
 
 // Replicator is a module whose servers can have replicas. Its instances are the primaries. See types.Type.Replicates.
 type Replicator interface {
-	// Member returns the server in a state directory.
+	// Member returns the replication handle of the server whose data is in stateDir.
 	Member(stateDir string) engine.Member
-	// Server returns that of an instance, which is described as if it were on this node. It changes nothing.
+	// Server returns the server configuration of an instance, as if the instance ran on this node. It changes nothing.
 	Server(ctx context.Context, in Instance) (engine.Server, error)
 	// Standbys returns the custody keys of the standbys, clones and rewinds that run here.
 	Standbys(ctx context.Context) ([]string, error)
-	// StopStandby ends those on an instance's state.
+	// StopStandby stops any standby, clone or rewind that runs on the instance's data.
 	StopStandby(ctx context.Context, in Instance) error
 }
 
-// Salvager is a module that keeps a state which cannot be dumped on its server, when a restore replaces it.
+// Salvager is a module that keeps data which is too damaged to dump on its server, when a restore replaces that data.
 type Salvager interface {
-	// Distrust has the next Load build the stopped state anew, even if it seems to equal the payload. If damaged is
-	// set, that Load keeps the present state until DropDamaged or Delete. A Dump or a Start undoes both. Distrust
-	// waits for the server.
+	// Distrust makes the next Load rebuild the stopped service's data, even if it seems to equal the payload. If damaged is set, that Load keeps the
+	// current data until DropDamaged or Delete. A Dump or a Start undoes both effects. Distrust waits for the server.
 	Distrust(ctx context.Context, in Instance, damaged bool) error
-	// Damaged names the damaged states, for people. The present one is among them if Distrust has marked it.
+	// Damaged describes the damaged copies of the data for the user. It includes the current data if Distrust has marked it.
 	Damaged(ctx context.Context, in Instance) ([]string, error)
-	// DropDamaged deletes those that were replaced.
+	// DropDamaged deletes the damaged copies that a restore has replaced.
 	DropDamaged(ctx context.Context, in Instance) error
 }
 
@@ -152,7 +151,7 @@ type Salvager interface {
 type ServerVersioner interface {
 	// ServerVersion returns the product and version of the server that the settings name, as in Payload.Server.
 	ServerVersion(ctx context.Context, settings map[string]string) (string, error)
-	// ServerFile returns a file that is made anew when that version changes, such as the server's socket; "" if there is none.
+	// ServerFile returns a file that is recreated when the server's version changes, such as its socket, or "" if there is none.
 	ServerFile(settings map[string]string) string
 }
 
@@ -167,7 +166,7 @@ type ShellProvider interface {
 	Shell(in Instance) (runner.Command, error)
 }
 
-// TestLoader is a module whose states lie on a server, so that verifying a snapshot takes a scratch server.
+// TestLoader is a module whose data is stored in a database server, so that verifying a snapshot needs a temporary server.
 type TestLoader interface {
 	// TestLoad starts a server like that of the instance in the empty directory dir, loads the payload into it, compares the
 	// facts, and ends the server. It changes nothing outside dir and p.Dir. See ErrUntried.
@@ -177,9 +176,9 @@ type TestLoader interface {
 // Tidier is a module that keeps the data that a restore replaced on a server, in case they are needed again.
 type Tidier interface {
 	Lister
-	// Replaced names those data; "": there are none.
+	// Replaced describes the data that a restore has replaced, or returns "" if there is none.
 	Replaced(ctx context.Context, in Instance) (string, error)
-	// Tidy deletes them.
+	// Tidy deletes the data that a restore has replaced.
 	Tidy(ctx context.Context, in Instance) error
 }
 

@@ -10,7 +10,7 @@ import (
 
 // StreamDumper is a module whose dumps need no room on the disk.
 type StreamDumper interface {
-	// DumpInto is Dump, but gives the large files of dir to a sink, which may leave them empty.
+	// DumpInto is like Dump, but writes the large files to a sink, which may leave those files empty in dir.
 	DumpInto(ctx context.Context, in Instance, dir string, final bool, large FileSink) (Payload, error)
 }
 
@@ -20,7 +20,7 @@ type DumpSizer interface {
 	LeastDump(in Instance) int64
 }
 
-// FileSink creates a new file of a dump, with what write produces. It may be as slow as an upload.
+// FileSink creates one file of a dump from the output of write. It may be as slow as an upload.
 type FileSink func(name string, write func(io.Writer) error) error
 
 // FilesIn returns the sink that writes to a directory.

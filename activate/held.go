@@ -7,14 +7,14 @@ import (
 	"github.com/isonomia-mesh/isonomia/internal/wait"
 )
 
-// Holds returns when a mirror last held writes: now while it does, and long ago if it never did. It is nil without a mirror.
-// A program makes no progress during a hold, so its deadlines begin anew afterwards.
+// Holds returns when the mirror (replicated disk) last blocked writes: now while it does, and long ago if it never did. It is nil without a mirror. A
+// program makes no progress while writes are blocked, so its timeouts restart afterwards.
 type Holds func() time.Time
 
 // Since reports whether writes were held at some time after t.
 func (h Holds) Since(t time.Time) bool { return h != nil && !h().Before(t) }
 
-// Left returns what is left of a limit that began with the end of the last hold.
+// Left returns the remaining time of a timeout that restarted when the mirror last stopped blocking writes.
 func (h Holds) Left(limit time.Duration) time.Duration {
 	if h == nil {
 		return 0
@@ -22,7 +22,7 @@ func (h Holds) Left(limit time.Duration) time.Duration {
 	return max(0, limit-time.Since(h()))
 }
 
-// Within returns a context that ends with cause when the limit has passed since began, and since the last hold.
+// Within returns a context that is cancelled with cause once limit has passed both since began and since writes were last blocked.
 func (h Holds) Within(ctx context.Context, began time.Time, limit time.Duration, cause error) (context.Context, context.CancelFunc) {
 	if h == nil {
 		return context.WithDeadlineCause(ctx, began.Add(limit), cause)

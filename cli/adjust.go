@@ -47,9 +47,9 @@ func (op *operation) adjustment(cmd *cobra.Command, request func(args []string) 
 		return op.execute(cmd.Context())
 	}
 	op.waitFlags(cmd)
-	dryRunFlag(cmd, &op.dryRun)
+	addDryRunFlag(cmd, &op.dryRun)
 	if op.kind == stopKind || op.kind == restartKind {
-		op.stopTimeoutFlag(cmd)
+		op.addStopTimeoutFlag(cmd)
 	}
 	return cmd
 }

@@ -10,7 +10,6 @@ import (
 	"github.com/isonomia-mesh/isonomia/node/api"
 )
 
-// pruneCommand holds the flags and state of one run of "isonomia backup prune".
 type pruneCommand struct {
 	remoteConfirmFlags
 	c                            *console

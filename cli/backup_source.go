@@ -67,7 +67,6 @@ func parseTimeArg(text string, zone *time.Location) (time.Time, bool) {
 	return t, err == nil
 }
 
-// downloadProgress shows the progress of consecutive downloads from a backup remote.
 type downloadProgress struct {
 	show  progress.Display
 	bar   progress.Meter

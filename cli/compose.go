@@ -103,7 +103,7 @@ func (c *console) loadCompose(ctx context.Context, opts compose.Options, load cl
 	} else if c.compose.project, err = c.compose.load(ctx, opts); err != nil {
 		return nil, err
 	}
-	warnings, err := c.translate(nil)
+	warnings, err := c.translateProject(nil)
 	if err != nil {
 		return nil, err
 	}
@@ -119,7 +119,7 @@ func (c *console) loadCompose(ctx context.Context, opts compose.Options, load cl
 }
 
 // translateProject generates the Compose project's model, and prints the warnings not yet shown. With --json it returns them instead.
-func (c *console) translate(images map[string]image.Config) (warnings []string, err error) {
+func (c *console) translateProject(images map[string]image.Config) (warnings []string, err error) {
 	m, yaml := c.compose.project.TranslateForNodes(images), c.compose.project.Source
 	if m.Diagnostics.HasErrors() {
 		return nil, c.modelError(&client.ModelError{Diagnostics: m.Failures(), Source: yaml})
@@ -151,7 +151,7 @@ func (op *operation) uploadCompose(ctx context.Context, m *client.Model) error {
 	if err := op.upload(ctx, m); err != nil {
 		return err
 	}
-	warnings, err := op.translate(images)
+	warnings, err := op.translateProject(images)
 	maps.Copy(op.req.Files, op.compose.model.Source.Files)
 	op.req.Labels = op.compose.model.Source.Labels
 	op.notes, op.secrets = append(op.notes, warnings...), op.compose.model.Secrets

@@ -62,7 +62,7 @@ func (op *operation) loadProject(ctx context.Context, opts compose.Options) (*co
 	project.IgnoresTraefik = !isNew && (opts.Deployed == nil || !opts.Deployed.HasTraefikMark())
 	project.MayBeDeployed = !has.KeepsProjects
 	project.WritableFiles = has.Sidecars
-	op.options.configure(project, op.rebuild)
+	op.options.configureProject(project, op.rebuild)
 	project.StartIfUnready = has.Sidecars
 	return project, nil
 }
@@ -77,7 +77,7 @@ func (op *operation) mistakesFirst(project *compose.Project, err error) error {
 		return err
 	}
 	op.compose.project = project
-	_, err = op.translate(nil)
+	_, err = op.translateProject(nil)
 	return err
 }
 
@@ -96,7 +96,7 @@ func (op *operation) checkSupport(has api.ImageReply) error {
 	case has.Translation == "" && op.compose.retranslate:
 		lacking = "--retranslate"
 	case !has.KeepsProjects:
-		lacking = op.options.newFeature()
+		lacking = op.options.featureNeedingUpgrade()
 	}
 	if lacking == "" {
 		return nil

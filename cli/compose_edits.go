@@ -154,7 +154,7 @@ func (op *operation) copyEdits(ctx context.Context, ch *client.Change, waits fun
 		isAlongside := func(e compose.Edit) bool { return e.Service == first.Service && e.Target == first.Target }
 		group := slices.DeleteFunc(slices.Clone(rest), func(e compose.Edit) bool { return !isAlongside(e) })
 		req := api.CopyRequest{System: op.req.System, Service: first.Service, Path: first.Target, Top: filecopy.Contents, Upload: true, EvenIfStopped: true}
-		err := piped(func(w io.Writer) error { return compose.PackEdits(w, group) },
+		err := runPiped(func(w io.Writer) error { return compose.PackEdits(w, group) },
 			func(r io.Reader) error { return op.client.Copy(ctx, req, r, io.Discard, op.note) })
 		if err != nil {
 			return fmt.Errorf("copy the edited files to %s (some may have arrived, and all are offered again): %w", first.Service, err)
@@ -193,7 +193,7 @@ func (op *operation) copyRemainingEdits(ctx context.Context, d *client.Deploymen
 		}
 		return &api.Error{Code: api.CodeConflict, Message: "the edited files were copied, but the system has changed meanwhile, so no service was restarted", Hint: "Run this command again."}
 	}
-	again, err := op.flows(op.client, op.saying()).Submit(ctx, ch)
+	again, err := op.newFlowClient(op.client, op.notesOnlyProgress()).Submit(ctx, ch)
 	if err != nil {
 		return err
 	}

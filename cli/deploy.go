@@ -177,7 +177,7 @@ func newRollbackCommand(c *console) *cobra.Command {
 		},
 	}
 	op.flags(cmd)
-	dryRunFlag(cmd, &op.dryRun)
+	addDryRunFlag(cmd, &op.dryRun)
 	cmd.Flags().Uint64Var(&op.req.To, "to", 0, "roll back to this `GENERATION` number from the history (default: the previous generation)")
 	op.volumesFlag(cmd)
 	cmd.Flags().BoolVar(&op.req.WithState, "with-state", false, "also restore the data of volumes and databases to that time")
@@ -250,7 +250,7 @@ func (op *operation) execute(ctx context.Context) error {
 	if op.dryRun {
 		return op.showPlanOnly(ctx)
 	}
-	d, err := op.flows(op.client, op.saying()).Submit(ctx, op.change(ctx))
+	d, err := op.newFlowClient(op.client, op.notesOnlyProgress()).Submit(ctx, op.change(ctx))
 	if err != nil {
 		return err
 	}
@@ -311,7 +311,7 @@ func (op *operation) finish(ctx context.Context, d *client.Deployment, last api.
 	if err := op.copyRemainingEdits(ctx, d); err != nil {
 		return err
 	}
-	gc, err := op.flows(op.client, op.saying()).Finish(ctx, d)
+	gc, err := op.newFlowClient(op.client, op.notesOnlyProgress()).Finish(ctx, d)
 	if gc != nil {
 		if op.deleted = gc.States; !op.json {
 			renderGC(op.out, *gc, label.Set{Services: last.Status.Labels}, op.now())

@@ -76,7 +76,7 @@ func (o *deployOptions) check() error {
 func (o *deployOptions) keepsOrphans() bool { return o.pull != "" && !o.removeOrphans }
 
 // featureNeedingUpgrade names, for an error message, the requested feature that nodes before State version 22 lack. It is "" if there is none.
-func (o *deployOptions) newFeature() string {
+func (o *deployOptions) featureNeedingUpgrade() string {
 	switch {
 	case o.isUp:
 		return "this command"
@@ -86,8 +86,7 @@ func (o *deployOptions) newFeature() string {
 	return ""
 }
 
-// configureProject applies the flags to the translation settings of a Compose project.
-func (o *deployOptions) configure(project *compose.Project, rebuild bool) {
+func (o *deployOptions) configureProject(project *compose.Project, rebuild bool) {
 	project.KeepsImages = o.isUp || o.pull == pullMissing || o.pull == pullNever
 	project.KeepsBuilds = o.noBuild || o.isUp && !o.build && !rebuild
 	project.Selection = compose.Selection{Services: o.services, NoDeps: o.noDeps, KeepsOthers: o.isUp || len(o.services) > 0 || o.keepsOrphans(),
@@ -131,7 +130,7 @@ func (op *operation) checkOptionsForHCL(ctx context.Context) error {
 	if o.isUp && o.pull == pullByPolicy {
 		o.pull = pullMissing
 	}
-	if o.newFeature() == "" {
+	if o.featureNeedingUpgrade() == "" {
 		return nil
 	}
 	has, err := op.askSupport(ctx, op.req.System)

@@ -22,7 +22,7 @@ import (
 const annotationDockerVerb = "docker-verb"
 
 // addDockerFlags adds docker compose's flags for selecting a project: -f, -p, --env-file and --profile.
-func (c *console) dockerFlags(cmd *cobra.Command) {
+func (c *console) addDockerFlags(cmd *cobra.Command) {
 	cmd.Annotations = map[string]string{annotationDockerVerb: "true"}
 	c.addProjectFlags(cmd)
 	cmd.Flags().StringVarP(&c.compose.projectName, "project-name", "p", "", "`NAME` of the project; the same as --system")
@@ -30,7 +30,7 @@ func (c *console) dockerFlags(cmd *cobra.Command) {
 }
 
 // addIgnoredFlags adds hidden Docker flags that have no effect, because they request the default behaviour or only change the output.
-func acceptFlags(cmd *cobra.Command, names ...string) {
+func addIgnoredFlags(cmd *cobra.Command, names ...string) {
 	for _, name := range names {
 		cmd.Flags().Bool(name, false, "has no effect")
 		_ = cmd.Flags().MarkHidden(name)
@@ -134,7 +134,7 @@ func (f outputFormat) check() error {
 }
 
 // addStopTimeoutFlag accepts Docker's -t, which scripts often pass, and prints a note that it has no effect.
-func (c *console) stopTimeoutFlag(cmd *cobra.Command) {
+func (c *console) addStopTimeoutFlag(cmd *cobra.Command) {
 	const name = "stop-timeout"
 	cmd.Flags().UintP(name, "t", 0, "has no effect")
 	_ = cmd.Flags().MarkHidden(name)

@@ -40,11 +40,11 @@ func newDownCommand(c *console) *cobra.Command {
 		},
 	}
 	op.flags(cmd)
-	c.dockerFlags(cmd)
-	dryRunFlag(cmd, &op.dryRun)
+	c.addDockerFlags(cmd)
+	addDryRunFlag(cmd, &op.dryRun)
 	cmd.Flags().BoolVarP(&op.deleteState, "volumes", "v", false, "also delete the data in the volumes")
-	acceptFlags(cmd, "remove-orphans")
-	c.stopTimeoutFlag(cmd)
+	addIgnoredFlags(cmd, "remove-orphans")
+	c.addStopTimeoutFlag(cmd)
 	return cmd
 }
 
@@ -62,7 +62,6 @@ func (op *operation) takeDown(ctx context.Context) error {
 	return op.reportNothingRuns(status)
 }
 
-// reportNothingRuns prints the successful result of a command that found no service to act on.
 func (op *operation) reportNothingRuns(status api.Status) error {
 	op.sayf("Nothing runs as system %s.", op.req.System)
 	return op.result(api.DeployReply{System: op.req.System, Generation: status.Generation, Unchanged: true}, "", "")

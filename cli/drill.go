@@ -60,8 +60,7 @@ func newDrillCommand(c *console) *cobra.Command {
 	return cmd
 }
 
-// backUpForDrill makes a fresh backup for a restore drill. Any partial failure is an error, because the drill could otherwise pass on an older
-// backup.
+// backUpForDrill makes a fresh backup for a restore drill. A partial failure is an error, or the drill could pass on an older backup.
 func (c *console) backUpForDrill(ctx context.Context, client *api.Client, req api.DrillRequest) error {
 	c.sayf("  making a backup")
 	report, err := client.RunBackupTask(ctx, api.BackupRun, api.BackupRequest{System: req.System, Name: req.Remote})

@@ -10,7 +10,7 @@ import (
 	"github.com/isonomia-mesh/isonomia/node/api"
 )
 
-func dryRunFlag(cmd *cobra.Command, dryRun *bool) {
+func addDryRunFlag(cmd *cobra.Command, dryRun *bool) {
 	cmd.Flags().BoolVar(dryRun, "dry-run", false, "only show what would happen")
 }
 

@@ -33,7 +33,6 @@ var (
 	graphViews   = []string{viewByDependency, viewByMachine, viewByGroup}
 )
 
-// graphCommand holds the flags of "isonomia graph".
 type graphCommand struct {
 	systemDescriber
 	format, by, group string
@@ -131,7 +130,6 @@ func (p *graphCommand) view(g api.Graph) (diagram.Diagram, error) {
 		Hint: "its groups: " + cmp.Or(strings.Join(slices.Compact(groups), ", "), "none")}
 }
 
-// runDot renders a diagram with the dot program of Graphviz.
 func runDot(ctx context.Context, source, format string) (string, error) {
 	const without = "--format mermaid and the document command work without Graphviz"
 	var said bytes.Buffer

@@ -53,7 +53,7 @@ func newImagesCommand(c *console) *cobra.Command {
 		}),
 	}
 	systemFlag(cmd, &o.system)
-	c.dockerFlags(cmd)
+	c.addDockerFlags(cmd)
 	addFormatFlag(cmd, &o.format)
 	insecureFlag(cmd, &o.insecure)
 	cmd.Flags().BoolVarP(&o.quiet, "quiet", "q", false, "print only the digests")

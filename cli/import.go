@@ -104,7 +104,6 @@ func writeImportedModel(dir string, m disnix.Model) error {
 	return errors.Join(err, os.Chmod(dir, 0o755))
 }
 
-// importedSnapshots is the result of isonomia import dysnomia.
 type importedSnapshots struct {
 	Imported []importedSnapshot `json:"imported"`
 	LeftOut  []string           `json:"left_out"` // the Dysnomia components that were not imported

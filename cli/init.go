@@ -20,7 +20,6 @@ import (
 	"github.com/isonomia-mesh/isonomia/node/api"
 )
 
-// initResult is what isonomia init prints.
 type initResult struct {
 	scaffold.Guess
 	Written []string `json:"written"`

@@ -96,7 +96,7 @@ func newDrainCommand(c *console) *cobra.Command {
 			return d.run(cmd.Context(), client, args[0])
 		}),
 	}
-	dryRunFlag(cmd, &d.dryRun)
+	addDryRunFlag(cmd, &d.dryRun)
 	cmd.Flags().BoolVar(&d.undo, "undo", false, "allow services on the node again")
 	cmd.Flags().BoolVarP(&d.yes, "yes", "y", false, "do not ask for confirmation")
 	cmd.Flags().BoolVar(&d.noWait, "no-wait", false, "return immediately, without waiting for the operation to finish")

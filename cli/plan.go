@@ -51,7 +51,7 @@ func newPlanCommand(c *console) *cobra.Command {
 
 // showDeployPlan shows what the model that was read would change.
 func (op *operation) showDeployPlan(ctx context.Context) error {
-	plan, err := op.flows(op.client, op.saying()).Plan(ctx, op.change(ctx))
+	plan, err := op.newFlowClient(op.client, op.notesOnlyProgress()).Plan(ctx, op.change(ctx))
 	if err != nil {
 		return err
 	}

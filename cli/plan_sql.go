@@ -7,7 +7,6 @@ import (
 	"github.com/isonomia-mesh/isonomia/node/api"
 )
 
-// maxSkippedSQLFilesShown is how many skipped SQL files a plan lists for each reason.
 const maxSkippedSQLFilesShown = 20
 
 // renderPlanSQL lists the SQL files that a deployment will run, and the skipped files grouped by reason.

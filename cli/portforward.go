@@ -59,7 +59,6 @@ func newPortForwardCommand(c *console) *cobra.Command {
 	return cmd
 }
 
-// portMapping is one [LOCAL:]PORT argument of port-forward.
 type portMapping struct {
 	local int // the local port; 0 means any free port; see also preferServicePort
 	port  string

@@ -57,7 +57,7 @@ func newPromoteCommand(c *console) *cobra.Command {
 	cmd.Flags().StringVar(&req.To, "to", "", "promote the replica on this `NODE`")
 	cmd.Flags().BoolVar(&req.Force, "force", false, "do not wait until the lease of a failed node has expired; use this only if that machine is switched off")
 	_ = cmd.RegisterFlagCompletionFunc("to", completeNodes(c))
-	dryRunFlag(cmd, &dryRun)
+	addDryRunFlag(cmd, &dryRun)
 	return cmd
 }
 

@@ -43,7 +43,6 @@ func newNodeListCommand(c *console) *cobra.Command {
 	return cmd
 }
 
-// sshFlags are the flags shared by the commands that connect to machines over ssh.
 type sshFlags struct {
 	from      string
 	ssh       []string

@@ -68,7 +68,7 @@ func newPSCommand(c *console) *cobra.Command {
 		}),
 	}
 	systemFlag(cmd, &o.system)
-	c.dockerFlags(cmd)
+	c.addDockerFlags(cmd)
 	addFormatFlag(cmd, &o.format)
 	flags := cmd.Flags()
 	flags.BoolVarP(&o.all, "all", "a", false, "also list stopped containers and finished jobs")
@@ -78,7 +78,7 @@ func newPSCommand(c *console) *cobra.Command {
 	flags.StringArrayVar(&o.filters, "filter", nil, "filter by `status=STATE`, the same as --status")
 	_ = cmd.RegisterFlagCompletionFunc("status", cobra.NoFileCompletions)
 	_ = cmd.RegisterFlagCompletionFunc("filter", cobra.NoFileCompletions)
-	acceptFlags(cmd, "no-trunc")
+	addIgnoredFlags(cmd, "no-trunc")
 	return cmd
 }
 

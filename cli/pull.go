@@ -40,13 +40,13 @@ func newPullCommand(c *console) *cobra.Command {
 		},
 	}
 	systemFlag(cmd, &op.req.System)
-	c.dockerFlags(cmd)
+	c.addDockerFlags(cmd)
 	insecureFlag(cmd, &op.insecure)
 	op.givenSystem = func() bool { return cmd.Flags().Changed("system") }
 	cmd.Flags().BoolVarP(&o.quiet, "quiet", "q", false, "print only errors")
 	cmd.Flags().BoolVar(&o.includeDeps, "include-deps", false, "also pull the images of the named services' dependencies")
 	cmd.Flags().BoolVar(&o.ignoreFailures, "ignore-pull-failures", false, "print a warning instead of failing if an image cannot be pulled")
-	acceptFlags(cmd, "ignore-buildable")
+	addIgnoredFlags(cmd, "ignore-buildable")
 	return cmd
 }
 
@@ -137,7 +137,7 @@ func (op *operation) pullOne(ctx context.Context, m *client.Model, svc *config.S
 		progress = op.uploadProgress(show)
 		progress.Note = nil // no notes, because the final table shows the image behind each tag
 	}
-	ch, err := op.flows(op.client, progress).Upload(ctx, &client.Model{Config: &only, Inspect: func(string, image.Config) {}, AlwaysPull: true},
+	ch, err := op.newFlowClient(op.client, progress).Upload(ctx, &client.Model{Config: &only, Inspect: func(string, image.Config) {}, AlwaysPull: true},
 		client.UploadOptions{System: op.req.System, InsecureRegistries: strings.Join(op.insecure, ",")})
 	if err != nil {
 		return api.ImageVersion{}, err

@@ -33,7 +33,6 @@ func newRemoteCommand(c *console) *cobra.Command {
 	return cmd
 }
 
-// remoteFlags are the flags shared by "backup remote add" and "backup remote set".
 type remoteFlags struct {
 	req      api.RemoteRequest
 	login    remotelogin.Flags

@@ -8,7 +8,6 @@ import (
 	"github.com/isonomia-mesh/isonomia/node/api"
 )
 
-// addReplicaRows adds a row for each of a service's replicas to the table of instances.
 func addReplicaRows(t *table, replicas []api.Replica, service string, now time.Time, p painter) {
 	for _, x := range replicas {
 		if x.Service != service {

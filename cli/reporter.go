@@ -18,12 +18,11 @@ const (
 )
 
 // newFlowClient returns a client.Client, which runs multi-step operations such as deployments through the given node.
-func (c *console) flows(node *api.Client, callbacks client.Progress) *client.Client {
+func (c *console) newFlowClient(node *api.Client, callbacks client.Progress) *client.Client {
 	return &client.Client{API: node, Progress: callbacks, CacheDir: pack.CacheDir(c.getenv), MaxRetryTime: c.impatience}
 }
 
-// notesOnlyProgress returns progress callbacks that print notes, but show no progress bar.
-func (c *console) saying() client.Progress {
+func (c *console) notesOnlyProgress() client.Progress {
 	return client.Progress{Note: func(text string) { c.sayf("%s", text) }}
 }
 

@@ -156,7 +156,7 @@ func newSnapshotCommand(c *console) *cobra.Command {
 		}),
 	}
 	systemFlag(cmd, &system)
-	dryRunFlag(cmd, &dryRun)
+	addDryRunFlag(cmd, &dryRun)
 	cmd.Flags().StringVar(&why, "why", "", "`REASON` to show in isonomia snapshots")
 	return cmd
 }
@@ -308,7 +308,7 @@ func newRestoreCommand(c *console) *cobra.Command {
 	cmd.Flags().BoolVar(&takeOver, "take-over", false, "continue the service on another node, because its own node is down")
 	cmd.Flags().BoolVar(&force, "force", false, "with --take-over: do not wait until the lease has expired; use this only if the failed machine is switched off")
 	from.register(cmd)
-	dryRunFlag(cmd, &dryRun)
+	addDryRunFlag(cmd, &dryRun)
 	cmd.MarkFlagsMutuallyExclusive("node", "take-over")
 	cmd.Flags().BoolVar(&together, "together", false, "also restore the application's other volumes and databases, to the same moment")
 	cmd.Flags().BoolVar(&empty, "empty", false, "start the service without data, because its data was lost with a removed node")

@@ -107,7 +107,7 @@ func (op *operation) upload(ctx context.Context, m *client.Model) error {
 	}
 	show := op.display()
 	defer show.Close()
-	ch, err := op.flows(op.client, op.uploadProgress(show)).Upload(ctx, m, client.UploadOptions{System: op.req.System, Rebuild: op.rebuild,
+	ch, err := op.newFlowClient(op.client, op.uploadProgress(show)).Upload(ctx, m, client.UploadOptions{System: op.req.System, Rebuild: op.rebuild,
 		InsecureRegistries: strings.Join(op.insecure, ",")})
 	if err != nil {
 		return err

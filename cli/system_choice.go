@@ -193,7 +193,6 @@ func (c *console) isDefaultSystemInUse(cmd *cobra.Command, args []string, here s
 	return !slices.Contains(serviceNames(status), service), nil
 }
 
-// firstServiceArg returns the first service that a command's arguments name.
 func firstServiceArg(cmd *cobra.Command, args []string) string {
 	if req := new(api.CopyRequest); cmd.Name() == "cp" {
 		_, _ = parseCopyArgs(req, args[0], args[1]) // the command itself reports invalid arguments

@@ -183,7 +183,6 @@ func sortByServiceOrder[A any](services []string, answers []A, service func(A) s
 	return answers
 }
 
-// printUndoCommands prints the command that undoes each restore.
 func printUndoCommands(c *console, wanted []api.RestoreRequest, done []api.Restored) {
 	told := map[string]bool{}
 	for _, one := range done {

@@ -211,7 +211,6 @@ func formatBytes(v *float64) string {
 	return byteSize(int64(*v))
 }
 
-// alignRight right-aligns the columns from first to last, inclusive.
 func (t *table) alignRight(first, last int) {
 	rows := append(slices.Clone(t.Rows), t.Names)
 	for i := first; i <= last; i++ {

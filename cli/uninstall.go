@@ -11,7 +11,6 @@ import (
 	"github.com/isonomia-mesh/isonomia/node/api"
 )
 
-// uninstallCommand holds the flags and state of one run of "isonomia node uninstall".
 type uninstallCommand struct {
 	*console
 	ssh   sshFlags

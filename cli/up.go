@@ -48,12 +48,12 @@ func newUpCommand(c *console) *cobra.Command {
 	}
 	op.deployFlags(cmd)
 	op.inputFlags(cmd)
-	c.dockerFlags(cmd)
-	dryRunFlag(cmd, &op.dryRun)
+	c.addDockerFlags(cmd)
+	addDryRunFlag(cmd, &op.dryRun)
 	cmd.Flags().BoolP("detach", "d", false, "has no effect: the services always run in the background")
 	cmd.Flags().UintVar(&waitSeconds, "wait-timeout", 0, "stop waiting after this many `SECONDS`; the deployment continues")
-	c.stopTimeoutFlag(cmd)
-	acceptFlags(cmd, "wait", "quiet-pull", "quiet-build", "no-color")
+	c.addStopTimeoutFlag(cmd)
+	addIgnoredFlags(cmd, "wait", "quiet-pull", "quiet-build", "no-color")
 	return cmd
 }
 

@@ -41,7 +41,7 @@ func (c *console) watch(ctx context.Context, node *api.Client, d *client.Deploym
 	show := w.display()
 	bar := show.Meter(map[string]string{deployKind: "deploying", undeployKind: "undeploying", rollbackKind: "rolling back", restoreKind: "restoring", restartKind: "restarting",
 		stopKind: "stopping", startKind: "starting", scaleKind: "scaling"}[d.Kind])
-	last, err := c.flows(node, client.Progress{Note: show.Line, Status: func(ev api.WatchEvent) { w.show(ev, show, bar) }}).Watch(ctx, d)
+	last, err := c.newFlowClient(node, client.Progress{Note: show.Line, Status: func(ev api.WatchEvent) { w.show(ev, show, bar) }}).Watch(ctx, d)
 	if w.track.movedData && api.CodeOf(err) != api.CodeUnreachable {
 		w.showUnsaved(ctx, show, started)
 	}

@@ -20,17 +20,17 @@ import (
 )
 
 const (
-	hostFile      = "host.json"
-	addressEvery  = time.Second     // between checks that the machine has its address: the leader gives a silent node up after three
-	surveyEvery   = 5 * time.Second // between looks at all interfaces while it has
-	lookupTimeout = 2 * time.Second
+	hostFile              = "host.json"
+	addressCheckInterval  = time.Second     // between checks that the machine still has its address; the leader marks a silent node down after 3 s
+	interfaceScanInterval = 5 * time.Second // between scans of all interfaces while the address is present
+	lookupTimeout         = 2 * time.Second
 )
 
 // hostPair has the two addresses of a node. They differ behind 1:1 NAT.
 type hostPair struct{ announce, listen string }
 
-// hostMemory is the content of hostFile. With it, a machine that boots before its network knows its addresses.
-type hostMemory struct {
+// savedHost is the content of hostFile. It lets a machine that boots before its network is up know its addresses.
+type savedHost struct {
 	hostaddr.Choice
 	// Owned is an address of --advertise that this machine has had. If it is missing, a link is down: there is no NAT.
 	Owned netip.Addr `json:"owned"`
@@ -38,11 +38,11 @@ type hostMemory struct {
 	Translated string `json:"translated,omitempty"`
 }
 
-// judge decides whether the advertised host is behind NAT. Without its IP addresses, the last verdict stands.
-func (m *hostMemory) judge(host string, ips []netip.Addr, all []hostaddr.Address) {
+// detectNAT decides whether the advertised host is behind NAT. If ips is empty, the previous result stands.
+func (m *savedHost) detectNAT(host string, ips []netip.Addr, all []hostaddr.Address) {
 	for _, ip := range ips {
 		here := slices.ContainsFunc(all, func(a hostaddr.Address) bool { return a.IP == ip })
-		if ip.IsLoopback() { // many machines resolve their own name to it, which others do not
+		if ip.IsLoopback() { // many machines resolve their own name to loopback, although other machines do not
 			here = host == "localhost" || net.ParseIP(host) != nil
 		}
 		if here || ip == m.Owned {
@@ -54,7 +54,7 @@ func (m *hostMemory) judge(host string, ips []netip.Addr, all []hostaddr.Address
 }
 
 // hosts returns the addresses of a node with these settings.
-func (m *hostMemory) hosts(cfg Config) hostPair {
+func (m *savedHost) hosts(cfg Config) hostPair {
 	own, advertised := cmp.Or(specificHost(cfg.Bind), m.IP.String()), specificHost(cfg.Advertise)
 	if advertised != "" && advertised != m.Translated {
 		own = advertised
@@ -89,29 +89,29 @@ type addressWatch struct {
 	now     atomic.Pointer[hostPair]
 	changed chan struct{} // capacity 1
 
-	// The rest belongs to the one goroutine that calls survey.
-	memory, saved hostMemory
+	// Only the goroutine that calls rescan uses the remaining fields.
+	memory, saved savedHost
 	advertised    []netip.Addr
 	peer          netip.Addr // the member through which this node joins
-	unsoundSince  time.Time  // zero: the chosen address is sound
+	unsoundSince  time.Time  // zero while the chosen address is usable
 }
 
-// openAddress finds the addresses of this node. inState returns its host in State, or "".
-func openAddress(ctx context.Context, cfg Config, inState func() string) (*addressWatch, error) {
+// newAddressWatch finds the addresses of this node. inState returns its host in State, or "".
+func newAddressWatch(ctx context.Context, cfg Config, inState func() string) (*addressWatch, error) {
 	o := &addressWatch{cfg: cfg, changed: make(chan struct{}, 1), advertised: lookupHost(ctx, cfg.Advertise)}
 	if text, err := os.ReadFile(paths(cfg.Dir).join(hostFile)); err == nil && json.Unmarshal(text, &o.saved) == nil {
 		o.memory = o.saved
 	} else {
-		o.inherit(inState())
+		o.keepPreviousAddress(inState())
 	}
 	if len(cfg.Join) > 0 && !o.memory.Home.IsValid() {
 		o.peer = cmp.Or(lookupHost(ctx, cfg.Join[0])...)
 	}
-	return o, o.survey(false)
+	return o, o.rescan(false)
 }
 
-// inherit keeps the address that the node has had without a hostFile, as under an earlier release.
-func (o *addressWatch) inherit(host string) {
+// keepPreviousAddress keeps the address that the node has had without a hostFile, as under an earlier release.
+func (o *addressWatch) keepPreviousAddress(host string) {
 	if ip, _ := netip.ParseAddr(host); o.cfg.Advertise == "" && ip.IsGlobalUnicast() {
 		o.memory.Choice = hostaddr.Choice{IP: ip, Home: ip}
 	}
@@ -122,8 +122,8 @@ func (o *addressWatch) inherit(host string) {
 
 func (o *addressWatch) hosts() hostPair { return *o.now.Load() }
 
-// survey looks at the machine's interfaces, and chooses again.
-func (o *addressWatch) survey(loopbackWillDo bool) error {
+// rescan lists the machine's interfaces, and chooses the node's addresses again.
+func (o *addressWatch) rescan(loopbackWillDo bool) error {
 	all, err := hostaddr.List(cmp.Or(cmp.Or(o.advertised...), o.peer))
 	if err != nil {
 		return err
@@ -136,7 +136,7 @@ func (o *addressWatch) survey(loopbackWillDo bool) error {
 	if o.memory.Choice = o.memory.Next(all, unsound, loopbackWillDo); o.memory.Sound(all) {
 		o.unsoundSince = time.Time{}
 	}
-	o.memory.judge(specificHost(o.cfg.Advertise), o.advertised, all)
+	o.memory.detectNAT(specificHost(o.cfg.Advertise), o.advertised, all)
 	o.now.Store(new(o.memory.hosts(o.cfg)))
 	return nil
 }
@@ -166,44 +166,44 @@ func (n *Node) hostInJournal() string {
 	return s.Nodes.At(n.id.ID).Host
 }
 
-// addressLoop follows the machine's addresses, and tells of changes.
+// addressLoop watches the machine's addresses, and reports changes as events.
 func (n *Node) addressLoop(ctx context.Context) error {
 	o, wasMissing := n.address, false
 	if h := o.hosts(); h.listen != h.announce {
 		n.log.Info("the advertised address is not on any network interface, as is usual behind 1:1 NAT", "advertised", h.announce, "services_listen_on", h.listen)
 	}
-	for surveyed := time.Now(); ctx.Err() == nil; wait.For(ctx, addressEvery) {
+	for surveyed := time.Now(); ctx.Err() == nil; wait.For(ctx, addressCheckInterval) {
 		o.save()
 		before := o.hosts()
 		missing := hostaddr.Missing(before.listen)
-		if missing || wasMissing || time.Since(surveyed) >= surveyEvery {
+		if missing || wasMissing || time.Since(surveyed) >= interfaceScanInterval {
 			surveyed = time.Now()
 			if len(o.advertised) == 0 {
 				o.advertised = lookupHost(ctx, n.cfg.Advertise)
 			}
-			if err := o.survey(n.agent.AwaitsHost() && isAlone(n.fsm.State(), n.id.ID)); err != nil {
+			if err := o.rescan(n.agent.AwaitsHost() && isAlone(n.fsm.State(), n.id.ID)); err != nil {
 				n.log.Warn("cannot apply a change of the node's address", "err", err)
 			}
 		}
 		switch now := o.hosts(); {
 		case now != before:
-			n.tellAddress("the node's address is now %s, and was %s: its services restart", now.listen, before.listen)
+			n.emitAddressEvent("the node's address is now %s, and was %s: its services restart", now.listen, before.listen)
 			missing = false
 			select {
 			case o.changed <- struct{}{}:
 			default:
 			}
 		case missing && !wasMissing:
-			n.tellAddress("the machine no longer has the node's address %s: the node waits until the address is back", now.listen)
+			n.emitAddressEvent("the machine no longer has the node's address %s: the node waits until the address is back", now.listen)
 		case wasMissing && !missing:
-			n.tellAddress("the machine has its address %s again", now.listen)
+			n.emitAddressEvent("the machine has its address %s again", now.listen)
 		}
 		wasMissing = missing
 	}
 	return nil
 }
 
-func (n *Node) tellAddress(format string, args ...any) {
+func (n *Node) emitAddressEvent(format string, args ...any) {
 	message := fmt.Sprintf(format, args...)
 	n.log.Warn(message)
 	n.emit(api.Event{Kind: "address", Message: message})

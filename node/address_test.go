@@ -10,7 +10,7 @@ import (
 func TestListenAndAnnounce(t *testing.T) {
 	t.Parallel()
 	const own, vpn, public, name = "10.0.0.1", "10.8.0.1", "192.0.2.7", "m1.example"
-	m := hostMemory{Choice: hostaddr.Choice{IP: netip.MustParseAddr(own)}}
+	m := savedHost{Choice: hostaddr.Choice{IP: netip.MustParseAddr(own)}}
 	for _, step := range []struct { // one machine over time
 		what, bind, advertise, resolved, has string
 		want                                 hostPair
@@ -30,7 +30,7 @@ func TestListenAndAnnounce(t *testing.T) {
 		if step.resolved != "" {
 			ips = append(ips, netip.MustParseAddr(step.resolved))
 		}
-		m.judge(step.advertise, ips, []hostaddr.Address{{IP: netip.MustParseAddr(step.has)}})
+		m.detectNAT(step.advertise, ips, []hostaddr.Address{{IP: netip.MustParseAddr(step.has)}})
 		if got := m.hosts(Config{Bind: step.bind + ":7878", Advertise: step.advertise + ":7878"}); got != step.want {
 			t.Errorf("%s: %+v, want %+v", step.what, got, step.want)
 		}
@@ -40,7 +40,7 @@ func TestListenAndAnnounce(t *testing.T) {
 func TestUpgradeKeepsTheAddress(t *testing.T) {
 	t.Parallel()
 	var o addressWatch
-	o.inherit("10.8.0.1")
+	o.keepPreviousAddress("10.8.0.1")
 	all := []hostaddr.Address{{IP: netip.MustParseAddr("10.0.0.1"), Default: true}, {IP: netip.MustParseAddr("10.8.0.1"), Tunnel: true}}
 	if got := o.memory.Next(all, 0, false).IP; got != all[1].IP {
 		t.Errorf("the node moves to %v", got)

@@ -151,7 +151,7 @@ func join(ctx context.Context, cfg Config, id *mesh.Identity, address *addressWa
 	}
 	wait := 250 * time.Millisecond
 	for {
-		if err := address.survey(false); err != nil { // the network may have come up meanwhile
+		if err := address.rescan(false); err != nil { // the network may have come up meanwhile
 			return nil, err
 		}
 		req, err := encodeJoin(tok, selfNode(cfg, id, address.hosts(), nil))

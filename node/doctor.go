@@ -28,12 +28,12 @@ func FindAgent(dir string) doctor.Process {
 // ActiveFirewall returns the name of a firewall that drops this machine's incoming connections by default, or "".
 func ActiveFirewall(ctx context.Context) string { return machine.ActiveFirewall(ctx) }
 
-// Examine tries what an agent with that configuration needs, also the way to its peers and to further HOST:PORTs. An
-// agent may be running. Without cfg.Bind, it tries the port that the node had last.
+// Examine runs the checks of "isonomia doctor" for an agent with this configuration, including connections to its peers and to further HOST:PORTs. An
+// agent may be running. Without cfg.Bind, it tests the port that the node used last.
 func Examine(ctx context.Context, cfg Config, further []string) doctor.Observed {
 	last, remembered := mesh.Remembered(cfg.Dir)
 	if host, port, err := net.SplitHostPort(last); err == nil && cfg.Bind == "" {
-		if cfg.Bind = last; net.ParseIP(host) == nil || hostaddr.Missing(host) { // it may be a NAT's
+		if cfg.Bind = last; net.ParseIP(host) == nil || hostaddr.Missing(host) { // the remembered address may belong to a NAT
 			cfg.Bind = "0.0.0.0:" + port
 		}
 	}
@@ -42,7 +42,7 @@ func Examine(ctx context.Context, cfg Config, further []string) doctor.Observed 
 	}
 	cfg, err := cfg.complete()
 	dir := paths(cfg.Dir)
-	n := &doctor.Node{Settings: cfg.public(), ConfigErr: err, Agent: FindAgent(cfg.Dir), Owner: machine.OtherOwner(dir.lock()),
+	n := &doctor.Node{Settings: cfg.doctorSettings(), ConfigErr: err, Agent: FindAgent(cfg.Dir), Owner: machine.OtherOwner(dir.lock()),
 		Firewall: machine.Firewall(), Unit: machine.HasUnit()}
 	var as mesh.Surveyor
 	var local sync.WaitGroup
@@ -68,13 +68,13 @@ func Examine(ctx context.Context, cfg Config, further []string) doctor.Observed 
 		further = slices.Concat(further, cfg.Join)
 	}
 	o.Peers = doctor.Survey(ctx, as, o.Peers, further)
-	if n.PortTried = n.Owner == "" && n.ConfigErr == nil && !FindAgent(cfg.Dir).Runs; n.PortTried { // one may have started meanwhile
+	if n.PortTried = n.Owner == "" && n.ConfigErr == nil && !FindAgent(cfg.Dir).Runs; n.PortTried { // FindAgent is called again, because an agent may have started meanwhile
 		n.PortErr = tryPort(cfg.Bind, o.Peers)
 	}
 	return o
 }
 
-func (c Config) public() doctor.Settings {
+func (c Config) doctorSettings() doctor.Settings {
 	return doctor.Settings{Dir: c.Dir, Bind: c.Bind, Advertise: c.Advertise, Join: c.Join, AttributeNames: slices.Sorted(maps.Keys(c.Attributes)),
 		AllowRoot: c.Allowed.Root, AllowCapabilities: c.Allowed.Capabilities, AllowPaths: c.Allowed.Paths, CloseNodePorts: c.CloseNodePorts,
 		AllowDevices: c.Allowed.Devices, AllowHostNetwork: c.Allowed.HostNetwork, AllowPrivileged: c.Allowed.Privileged}
@@ -119,7 +119,7 @@ func (p paths) namedPeers(remembered []mesh.Peer) (peers []doctor.Peer) {
 	return peers
 }
 
-// tryPort asks only peers that have answered, so that dead ones do not keep the port from an agent.
+// tryPort tests whether peers can reach the agent's port. It asks only peers that have answered, so that it holds the port only briefly.
 func tryPort(bind string, peers []doctor.Peer) error {
 	var alive []netip.AddrPort
 	for _, p := range peers {

@@ -18,12 +18,12 @@ import (
 func ForgetSecrets(dir string) error {
 	memory, err := (&disk.Memory{Data: dir}).Find()
 	if err != nil {
-		return nil // the agent had no place for them either
+		return nil // then the agent could not store secrets there either
 	}
 	return durable.RemoveAll(memory)
 }
 
-// CloseMirrors ends the devices, mounts and processes of a node's mirrors, and keeps their files. Its agent has ended for good.
+// CloseMirrors removes the devices, mounts and processes of a node's mirrors, and keeps their files. The agent must have stopped for good.
 func CloseMirrors(dir string) (err error) {
 	ctx, cancel := context.WithTimeout(context.Background(), 2*time.Minute)
 	defer cancel()

@@ -197,7 +197,7 @@ func (n *Node) openIdentity(ctx context.Context) error {
 	if n.id, err = mesh.LoadIdentity(n.cfg.Dir); err != nil {
 		return err
 	}
-	if n.address, err = openAddress(ctx, n.cfg, n.hostInJournal); err != nil {
+	if n.address, err = newAddressWatch(ctx, n.cfg, n.hostInJournal); err != nil {
 		return err
 	}
 	if n.trust, err = enter(ctx, n.cfg, n.id, n.address); err != nil {
@@ -286,7 +286,7 @@ func (n *Node) openRaft(context.Context) error {
 	n.onClose(n.closeRaft)
 	n.known = n.journal.Recall(n.fsm.State)
 	n.upkeep = trust.New(trust.Config{Cluster: n.trust, Identity: n.id, Mesh: n.mesh, Replica: n.fsm, Peers: n.peers, Log: n.log, RecoveryFile: n.dir.recoveryKey(), Pins: n.pins})
-	n.vault = secrets.New(secrets.Config{Identity: n.id, Replica: recalling{n.fsm, n.known}, Keys: n.upkeep.ManagersKeys, Emit: n.emit, UseKeys: n.store.UseStateKeys, Recovery: n.upkeep.AnotherRecovery, RecoveryOf: n.upkeep.RecoveryOf,
+	n.vault = secrets.New(secrets.Config{Identity: n.id, Replica: journalBackedReplica{n.fsm, n.known}, Keys: n.upkeep.ManagersKeys, Emit: n.emit, UseKeys: n.store.UseStateKeys, Recovery: n.upkeep.AnotherRecovery, RecoveryOf: n.upkeep.RecoveryOf,
 		AskKey: func(ctx context.Context, component string) (uint64, error) { return n.api.AskKey(ctx, component) }})
 	n.relay = relay.New(relay.Config{Node: n.id.ID, Replica: n.fsm, Emit: n.emit, Log: n.log,
 		Known: n.known, ProxyDir: handoff.Dir(n.cfg.Dir), Key: n.id.Key, Addresses: n.mesh.Addresses,
@@ -389,7 +389,7 @@ func (n *Node) openAgent(context.Context) error {
 	replica := server.Replica{Node: n.fsm, Disk: n.disk}
 	n.agent = agent.New(agent.Config{Dir: n.cfg.Dir, Packages: n.dir.packages(), Node: n.id.ID, Name: n.cfg.Name, Program: exe, Allowed: n.cfg.Allowed,
 		Leader: n.fsm.Leader, SoleVoter: n.soleVoter, Sick: n.disk.Sick, ProposeAround: n.fsm.ProposeAround, NewerState: n.rebuild.Newer, Routes: n.network, Probe: n.mesh.Probe, MeshAddresses: n.mesh.Addresses,
-		Replica: recalling{replica, n.known}, Keeper: n.keeper, Chores: n.chores, States: n.states, Objects: n.store, Keys: n.vault, Peers: n.peers, Log: n.log,
+		Replica: journalBackedReplica{replica, n.known}, Keeper: n.keeper, Chores: n.chores, States: n.states, Objects: n.store, Keys: n.vault, Peers: n.peers, Log: n.log,
 		FetchProcessImage: n.content.UnpackForProcess, EvictPackages: n.content.EvictPackages,
 		Emit: n.emit, FetchPackage: n.content.Unpack, ReleasePorts: n.relay.Release, AskLease: n.askLease, StartKeeper: n.startKeeper, Secrets: n.vault,
 		Replace: func(ctx context.Context, r state.Instance, why string) error {

@@ -21,8 +21,8 @@ import (
 	"github.com/isonomia-mesh/isonomia/node/trust"
 )
 
-// nextStart holds the settings that count for one start. They wait in the data directory, not in the unit: there
-// every user could read the token, and --bootstrap would create a second cluster on an empty or unmounted disk.
+// nextStart holds settings that apply to one start of the agent. They are stored in the data directory, not in the systemd unit: there every user
+// could read the token, and --bootstrap would create a second cluster on an empty or unmounted disk.
 type nextStart struct {
 	Bootstrap bool          `json:"bootstrap,omitempty"`
 	CertLife  time.Duration `json:"cert_life,omitempty"`
@@ -89,7 +89,7 @@ func prepareMember(cfg Config, cluster *trust.Cluster) (does string, err error) 
 func (p paths) writeNextStart(next nextStart) error {
 	text, err := json.Marshal(next)
 	if err == nil {
-		err = makeOpenDir(string(p))
+		err = mkdirWorldReadable(string(p))
 	}
 	if err == nil {
 		err = durable.WriteFile(p.nextStart(), text, 0o600)
@@ -100,12 +100,12 @@ func (p paths) writeNextStart(next nextStart) error {
 	return err
 }
 
-// makeOpenDir makes directories that the users of services can enter, whatever the umask of the operator's shell is.
-func makeOpenDir(dir string) error {
+// mkdirWorldReadable makes directories that the users of services can enter, whatever the umask of the operator's shell is.
+func mkdirWorldReadable(dir string) error {
 	if _, err := os.Stat(dir); !errors.Is(err, fs.ErrNotExist) {
 		return err
 	}
-	if err := makeOpenDir(filepath.Dir(dir)); err != nil {
+	if err := mkdirWorldReadable(filepath.Dir(dir)); err != nil {
 		return err
 	}
 	if err := os.Mkdir(dir, 0o755); err != nil {

@@ -5,10 +5,10 @@ import (
 	"github.com/isonomia-mesh/isonomia/node/agent"
 )
 
-// recalling is a replica for the parts that must work after a reboot without a quorum: see journal.File.Recall.
-type recalling struct {
+// journalBackedReplica serves State from the journal until raft catches up, so that a rebooted node works without a quorum. See journal.File.Recall.
+type journalBackedReplica struct {
 	agent.Replica
 	known func() *state.State
 }
 
-func (r recalling) State() *state.State { return r.known() }
+func (r journalBackedReplica) State() *state.State { return r.known() }

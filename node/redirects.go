@@ -11,15 +11,16 @@ import (
 	"github.com/isonomia-mesh/isonomia/model/state"
 )
 
-// machineRedirects stands in for the keeper's answer while a node joins. A deployment may follow before its first announcement.
+// machineRedirects tests whether this machine can redirect connections. A joining node uses it before the keeper has answered, because a deployment
+// may follow at once.
 var machineRedirects = sync.OnceValue(func() (works bool) {
 	err := confine.TryGroup(func(group *os.File) { works = keeper.TryNetwork(group) == nil })
 	return err == nil && works
 })
 
-// redirectsFact is the keeper's answer for state.AttrNetwork. Only announceLoop uses it.
+// redirectsFact caches the keeper's answer for state.AttrNetwork. Only announceLoop uses it.
 type redirectsFact struct {
-	boot  string // of the keeper that has answered
+	boot  string // boot id of the keeper that has answered
 	works bool
 }
 

@@ -11,10 +11,10 @@ import (
 )
 
 const (
-	// firstTrialPatience is enough for one runtime to time out, and for the other to work.
-	firstTrialPatience = 45 * time.Second
-	// trialPatience is short, because the news of a sick disk waits as long.
-	trialPatience = 2 * time.Second
+	// firstRuntimeTestTimeout is long enough for one container runtime to time out, and for the other to work.
+	firstRuntimeTestTimeout = 45 * time.Second
+	// runtimeTestTimeout is short, because it also delays the node's report of a failing disk.
+	runtimeTestTimeout = 2 * time.Second
 )
 
 func tryContainer(ctx context.Context, cfg Config, patience time.Duration) (runtime string, err error) {
@@ -23,11 +23,11 @@ func tryContainer(ctx context.Context, cfg Config, patience time.Duration) (runt
 	return keeper.TryContainer(ctx, cfg.Dir)
 }
 
-// awaitFirstTrial lets a new node enter with its runtime known: a deploy may follow at once.
+// awaitFirstTrial waits for the container runtime test before a new node joins, because a deploy may follow at once.
 func awaitFirstTrial(ctx context.Context, cfg Config) error {
-	if _, err := tryContainer(ctx, cfg, trialPatience); errors.Is(err, context.DeadlineExceeded) {
+	if _, err := tryContainer(ctx, cfg, runtimeTestTimeout); errors.Is(err, context.DeadlineExceeded) {
 		cfg.Log.Info("testing whether this node can run containers")
-		_, _ = tryContainer(ctx, cfg, firstTrialPatience) // workingRuntime reports the result
+		_, _ = tryContainer(ctx, cfg, firstRuntimeTestTimeout) // workingRuntime reports the result
 	}
 	return ctx.Err()
 }
@@ -35,7 +35,7 @@ func awaitFirstTrial(ctx context.Context, cfg Config) error {
 // workingRuntime returns the name of the runtime that has run a container here, or "". While that is undecided the node
 // keeps what it has announced: a full disk or a busy minute must not make the next deploy move its containers.
 func workingRuntime(cfg Config, announced map[string]string) string {
-	runtime, err := tryContainer(context.Background(), cfg, trialPatience)
+	runtime, err := tryContainer(context.Background(), cfg, runtimeTestTimeout)
 	if errors.Is(err, keeper.ErrUndecided) {
 		runtime = cmp.Or(runtime, announced[state.AttrRuntime])
 	}

@@ -5,11 +5,11 @@ import (
 	"github.com/isonomia-mesh/isonomia/raftfsm"
 )
 
-// fewestForALoss is the number of voters from which a cluster outlives one of them.
-const fewestForALoss = 3
+// minVotersForFaultTolerance is the smallest number of voters with which a cluster survives the loss of one.
+const minVotersForFaultTolerance = 3
 
-// votersComplete is false between the joining of the third manager and its vote. Once that node answers, people rely on
-// the cluster to outlive a machine.
+// votersComplete is false while the third manager has joined but is not yet a voter. Once that node answers, users expect the cluster to survive a
+// failure.
 func (n *Node) votersComplete() bool {
 	s, fit := n.fsm.State(), 0
 	for _, id := range raftfsm.WantedServers(s) {
@@ -17,5 +17,5 @@ func (n *Node) votersComplete() bool {
 			fit++
 		}
 	}
-	return fit != fewestForALoss || !s.Nodes.At(n.id.ID).Server || len(server.Voters(n.fsm)) >= fewestForALoss
+	return fit != minVotersForFaultTolerance || !s.Nodes.At(n.id.ID).Server || len(server.Voters(n.fsm)) >= minVotersForFaultTolerance
 }

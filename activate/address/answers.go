@@ -11,8 +11,7 @@ import (
 // inetDiagInfo is the netlink attribute INET_DIAG_INFO, which contains a struct tcp_info.
 const inetDiagInfo = 2
 
-// AnsweredWithin reports whether an open TCP connection on one of the local ports has sent data within span. It looks at the network namespace of the
-// calling thread.
+// AnsweredWithin reports whether an open TCP connection on one of the ports, in the calling thread's network namespace, sent data within span.
 func AnsweredWithin(span time.Duration, ports []int) (answered bool, err error) {
 	s := sockets{withInfo: true}
 	defer s.close()

@@ -62,7 +62,6 @@ func (a *address) withSockets(to Target, f func(*sockets, netip.AddrPort)) {
 	}
 }
 
-// listensOnUDP reports whether a target has a UDP socket at its port.
 func (a *address) listensOnUDP(to Target) (ok bool) {
 	a.withSockets(to, func(s *sockets, at netip.AddrPort) { ok = s.receiver(at) })
 	return ok

@@ -19,8 +19,7 @@ func (t *Table) DialSibling(ctx context.Context, name string, index int) (net.Co
 	return t.DialFor(ctx, name, index, netip.Addr{})
 }
 
-// DialFor is like DialSibling, for a client that came through another node. A container sees visitor as the source address, or this node's address if
-// visitor is invalid.
+// DialFor is like DialSibling, but a container sees visitor as the source address. An invalid visitor stands for this node's address.
 func (t *Table) DialFor(ctx context.Context, name string, index int, visitor netip.Addr) (net.Conn, error) {
 	t.mu.Lock()
 	a := t.addresses[name]

@@ -14,12 +14,12 @@ import (
 // limits of its control groups. What cannot be read sets no bound.
 func AvailableMemory() int64 {
 	available := int64(math.MaxInt64)
-	if kib, ok := numberAfter("/proc/meminfo", "MemAvailable:"); ok {
+	if kib, ok := readNumberAfterLabel("/proc/meminfo", "MemAvailable:"); ok {
 		available = kib << 10
 	}
 	for controller, file := range map[string]string{"": "memory.max", "memory": "memory.limit_in_bytes"} {
 		for dir, err := cgroup.Locate("self", controller); err == nil && dir != "/"; dir = filepath.Dir(dir) {
-			if limit, ok := numberAfter(filepath.Join(dir, file), ""); ok {
+			if limit, ok := readNumberAfterLabel(filepath.Join(dir, file), ""); ok {
 				available = min(available, limit)
 			}
 		}
@@ -27,7 +27,7 @@ func AvailableMemory() int64 {
 	return available
 }
 
-func numberAfter(path, label string) (n int64, ok bool) {
+func readNumberAfterLabel(path, label string) (n int64, ok bool) {
 	text, _ := os.ReadFile(path) // a missing file has no number
 	_, rest, _ := strings.Cut(string(text), label)
 	_, err := fmt.Sscan(rest, &n)

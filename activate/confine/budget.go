@@ -16,10 +16,10 @@ import (
 	"github.com/isonomia-mesh/isonomia/internal/linux/procfile"
 )
 
-// Budget reads a node's memory, and gives the kernel what package shortage decides. Its setters are for one goroutine.
+// Budget measures a node's memory, and applies the limits that package shortage computes. Only one goroutine may call its setters.
 //
-// The ceiling is the limit of the keeper's root. In version 2 keeper and proxy are below it too, with protection: so no
-// running service has to move for an upgrade, or for the way back.
+// The ceiling is the memory limit of the keeper's root cgroup. In cgroup v2 the keeper and the proxy are below that too, with protection, so no
+// running service has to move for an upgrade or a downgrade.
 type Budget struct {
 	tree             *Tree
 	services, chores memoryGroup
@@ -34,71 +34,71 @@ func (t *Tree) OpenBudget() *Budget {
 		return nil
 	}
 	t.budgeted = true
-	b := &Budget{tree: t, services: services, chores: memoryGroup{services.dir + choresSuffix, services.version1}, found: map[string]int64{}}
+	b := &Budget{tree: t, services: services, chores: memoryGroup{services.dir + taskGroupsSuffix, services.version1}, found: map[string]int64{}}
 	for dir := filepath.Dir(services.dir); isGroup(dir); dir = filepath.Dir(dir) {
 		b.machine = append(b.machine, dir)
 	}
-	if t.Root != "" { // chores run where they did before if any of this fails
-		_ = os.Mkdir(t.Root+choresSuffix, 0o755)
+	if t.Root != "" { // if any of this fails, background tasks stay in the agent's cgroup
+		_ = os.Mkdir(t.Root+taskGroupsSuffix, 0o755)
 	}
 	_ = os.Mkdir(b.chores.dir, 0o755)
 	if !services.version1 {
-		give(b.chores.dir, "memory")
+		enableController(b.chores.dir, "memory")
 	}
 	return b
 }
 
-// Services returns what all starts use.
+// Services returns the total memory use of all services.
 func (b *Budget) Services() shortage.Use { return b.services.use() }
 
-// Machine returns all that the kernel knows. In a container, the machine is that container.
+// Machine returns the kernel's memory figures for the machine. Inside a container, they are the container's.
 func (b *Budget) Machine() shortage.Machine {
 	var buf [2048]byte
 	info := procfile.Read(buf[:], "/proc/meminfo")
 	limit := b.machine.Memory()
-	m := shortage.Machine{Size: int64(limit.Amount), Swap: sum(info, "SwapTotal:") << 10, Services: b.services.use(), Chores: b.chores.use()}
+	m := shortage.Machine{Size: int64(limit.Amount), Swap: sumFields(info, "SwapTotal:") << 10, Services: b.services.use(), Chores: b.chores.use()}
 	if limit.Group == "" { // MemAvailable would count a tenth of a small machine as used
-		watermark := number("/proc/sys/vm/min_free_kbytes") * 3 / 2 // the kernel evicts until so much is free
-		free := sum(info, "MemFree:", "Active(file):", "Inactive(file):", "SReclaimable:") - watermark
-		m.All = shortage.Use{Resident: m.Size - free<<10, Swapped: m.Swap - sum(info, "SwapFree:", "SwapCached:")<<10}
-		m.Kernel = max(m.All.Resident-sum(info, "Active(anon):", "Inactive(anon):", "Unevictable:")<<10, 0)
+		watermark := readNumber("/proc/sys/vm/min_free_kbytes") * 3 / 2 // the kernel evicts until so much is free
+		free := sumFields(info, "MemFree:", "Active(file):", "Inactive(file):", "SReclaimable:") - watermark
+		m.All = shortage.Use{Resident: m.Size - free<<10, Swapped: m.Swap - sumFields(info, "SwapFree:", "SwapCached:")<<10}
+		m.Kernel = max(m.All.Resident-sumFields(info, "Active(anon):", "Inactive(anon):", "Unevictable:")<<10, 0)
 	} else {
 		container := memoryGroup{limit.Group, b.services.version1}
 		m.All = container.use()
-		m.Swap = container.mostSwap(m.Swap, m.Size)
+		m.Swap = container.swapLimit(m.Swap, m.Size)
 	}
-	if m.Swap > 0 && number("/proc/sys/vm/swappiness") == 0 { // then only the whole machine's shortage makes the kernel swap
+	if m.Swap > 0 && readNumber("/proc/sys/vm/swappiness") == 0 { // then only the whole machine's shortage makes the kernel swap
 		m.Unswappable = m.Size
 	}
 	return m
 }
 
-// SetCeiling limits all starts together.
+// SetCeiling sets the memory limit for all services together.
 func (b *Budget) SetCeiling(bytes int64) error { return b.services.setLimit(bytes) }
 
-// LimitChores limits all chores together, and ends them if they have more.
+// LimitChores sets the memory limit for all background tasks together, and kills them if they use more.
 func (b *Budget) LimitChores(bytes int64) {
-	if err := b.chores.setLimit(bytes); errors.Is(err, unix.EBUSY) && b.chores.use().Resident > bytes { // version 2 kills by itself
+	if err := b.chores.setLimit(bytes); errors.Is(err, unix.EBUSY) && b.chores.use().Resident > bytes { // only cgroup v1 gets here; v2 kills by itself
 		b.EndChores()
 	}
 }
 
-// EndChores kills all chores for lack of memory.
+// EndChores kills all background tasks, and marks them as killed for lack of memory.
 func (b *Budget) EndChores() {
-	for _, dir := range choresOf(b.tree.Root) {
-		_ = os.Mkdir(filepath.Join(dir, endedMark), 0o755)
+	for _, dir := range backgroundTaskGroups(b.tree.Root) {
+		_ = os.Mkdir(filepath.Join(dir, killedMarkerGroup), 0o755)
 		(&Group{dir: dir}).Kill()
 	}
 }
 
-// ChoreWaits returns the counters of all chores.
+// ChoreWaits returns the memory stall and page fault counters of all background tasks.
 func (b *Budget) ChoreWaits() shortage.Waits {
-	stall, _ := cgroup.Stall(b.tree.Root+choresSuffix, "memory", cgroup.Some)
+	stall, _ := cgroup.Stall(b.tree.Root+taskGroupsSuffix, "memory", cgroup.Some)
 	return shortage.Waits{Stalled: stall, MajorFaults: b.chores.majorFaults()}
 }
 
-// Protect keeps the kernel from the memory of agent, keeper and proxy, and backs the sum of all calls of Group.Protect.
-// A group has no more protection than those above it, whose files systemd resets at times: so call it regularly.
+// Protect stops the kernel from reclaiming the memory of agent, keeper and proxy, and gives parent cgroups the sum of all Group.Protect calls. A
+// cgroup has no more protection than its parents, whose files systemd sometimes resets, so call Protect regularly.
 func (b *Budget) Protect(m shortage.Machine, services int64) {
 	if b.services.version1 {
 		return
@@ -117,7 +117,7 @@ func (b *Budget) Protect(m shortage.Machine, services int64) {
 	claim(b.tree.Root, "memory.low", services)
 	for path, bytes := range wanted {
 		now, ok := procfile.Number(path)
-		if !ok { // the agent is stopped, or the owner protects everything
+		if !ok { // the agent is stopped, or the administrator has set the protection to "max"
 			continue
 		}
 		if _, known := b.found[path]; !known {
@@ -127,27 +127,27 @@ func (b *Budget) Protect(m shortage.Machine, services int64) {
 	}
 }
 
-// Close puts back the protections that it has found.
+// Close restores the memory protections that the cgroups had before Protect.
 func (b *Budget) Close() {
 	for path, bytes := range b.found {
 		_ = set(path, text(bytes))
 	}
 }
 
-// Protect has the kernel take so much of the group's memory last. Version 1 cannot do that.
+// Protect makes the kernel reclaim this many bytes of the group's memory last (memory.low). It does nothing in cgroup v1.
 func (g *Group) Protect(bytes int64) {
 	if slices.Contains(g.holds, "memory") {
 		_ = set(filepath.Join(g.dir, "memory.low"), text(bytes))
 	}
 }
 
-// Use returns the memory that the group's end would free, and the most that it may ever have had; 0: not known.
+// Use returns the memory that killing the group would free, and an upper bound of its peak use. Zero means unknown.
 func (g *Group) Use() (now, peak int64) {
 	m := g.memory()
 	if m.dir == "" {
 		return 0, 0
 	}
-	return m.use().Total(), number(m.file("memory.peak", "memory.max_usage_in_bytes")) + number(m.dir+"/memory.swap.peak")
+	return m.use().Total(), readNumber(m.file("memory.peak", "memory.max_usage_in_bytes")) + readNumber(m.dir+"/memory.swap.peak")
 }
 
 // MemoryWaits returns the group's counters, and whether its own limit explains them.
@@ -159,13 +159,13 @@ func (g *Group) MemoryWaits() (w shortage.Waits, atLimit bool) {
 	return w, g.isAtMemoryLimit()
 }
 
-// isAtMemoryLimit counts cached files too.
+// isAtMemoryLimit reports whether the group uses at least 90% of its memory limit, including the page cache.
 func (g *Group) isAtMemoryLimit() bool {
-	return g.limits.Memory > 0 && number(g.memory().file("memory.current", "memory.usage_in_bytes")) >= g.limits.Memory/10*9
+	return g.limits.Memory > 0 && readNumber(g.memory().file("memory.current", "memory.usage_in_bytes")) >= g.limits.Memory/10*9
 }
 
 // Score returns the oom_score_adj of this process.
-func Score() int { return int(number("/proc/self/oom_score_adj")) }
+func Score() int { return int(readNumber("/proc/self/oom_score_adj")) }
 
 // SetScore sets the oom_score_adj of a process, if it lives and the kernel allows that.
 func SetScore(pid, score int) {
@@ -202,21 +202,21 @@ func (m memoryGroup) use() shortage.Use {
 	var buf [4096]byte
 	stat := procfile.Read(buf[:], m.dir+"/memory.stat")
 	if m.version1 {
-		return shortage.Use{Resident: sum(stat, "total_rss", "total_shmem"), Swapped: sum(stat, "total_swap")}
+		return shortage.Use{Resident: sumFields(stat, "total_rss", "total_shmem"), Swapped: sumFields(stat, "total_swap")}
 	}
-	kernel := cmp.Or(sum(stat, "kernel"), sum(stat, "slab", "pagetables", "kernel_stack")) - sum(stat, "slab_reclaimable") // the first since Linux 5.18
-	return shortage.Use{Resident: sum(stat, "active_anon", "inactive_anon", "unevictable", "sock") + kernel,
-		Swapped: max(number(m.dir+"/memory.swap.current")-sum(stat, "swapcached"), 0)}
+	kernel := cmp.Or(sumFields(stat, "kernel"), sumFields(stat, "slab", "pagetables", "kernel_stack")) - sumFields(stat, "slab_reclaimable") // the field "kernel" exists since Linux 5.18
+	return shortage.Use{Resident: sumFields(stat, "active_anon", "inactive_anon", "unevictable", "sock") + kernel,
+		Swapped: max(readNumber(m.dir+"/memory.swap.current")-sumFields(stat, "swapcached"), 0)}
 }
 
 func (m memoryGroup) majorFaults() int64 {
 	var buf [4096]byte
 	stat := procfile.Read(buf[:], m.dir+"/memory.stat")
-	return cmp.Or(sum(stat, "total_pgmajfault"), sum(stat, "pgmajfault"))
+	return cmp.Or(sumFields(stat, "total_pgmajfault"), sumFields(stat, "pgmajfault"))
 }
 
-// mostSwap returns how much of the machine's swap a group with that limit may use.
-func (m memoryGroup) mostSwap(swap, limit int64) int64 {
+// swapLimit returns how much of the machine's swap a group with that limit may use.
+func (m memoryGroup) swapLimit(swap, limit int64) int64 {
 	most, limited := procfile.Number(m.file("memory.swap.max", "memory.memsw.limit_in_bytes"))
 	switch {
 	case !limited:
@@ -227,13 +227,13 @@ func (m memoryGroup) mostSwap(swap, limit int64) int64 {
 	return min(swap, most)
 }
 
-// number returns 0 for a file without one.
-func number(path string) int64 {
+// readNumber returns the number in a file, or 0 if there is none.
+func readNumber(path string) int64 {
 	n, _ := procfile.Number(path)
 	return n
 }
 
-func sum(text []byte, names ...string) (total int64) {
+func sumFields(text []byte, names ...string) (total int64) {
 	for _, name := range names {
 		n, _ := procfile.Figure(text, name)
 		total += n

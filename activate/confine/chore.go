@@ -17,30 +17,30 @@ import (
 	"github.com/isonomia-mesh/isonomia/internal/linux/procfile"
 )
 
-// Chores lie beside the keeper's root, because the rules of the services' network apply to all that is below it.
+// The cgroups of background tasks are siblings of the keeper's root, because the services' network rules apply to everything below it.
 const (
-	choresSuffix = ".chores"
-	chorePrefix  = "c-"
-	choreLeaf    = "main"  // has the processes, so that a drill's keeper can have controllers beside it
-	endedMark    = "ended" // an empty group, by which the keeper tells the agent why a chore was killed
+	taskGroupsSuffix  = ".chores"
+	taskGroupPrefix   = "c-"
+	taskLeafGroup     = "main"  // leaf cgroup for the processes, so that a drill's keeper can enable controllers in the parent
+	killedMarkerGroup = "ended" // an empty cgroup that tells the agent that the keeper has killed the task for lack of memory
 )
 
-// ChoreScore is the oom_score_adj of chores: the kernel kills them before any service.
+// ChoreScore is the oom_score_adj of background tasks: the kernel kills them before any service.
 const ChoreScore = shortage.ChoreScore
 
-// Chore is the control groups of a build, a verification or a drill. A nil Chore leaves processes in the caller's groups.
+// Chore holds the cgroups of a background task (a build, verification or restore drill). A nil Chore leaves processes in the caller's cgroups.
 type Chore struct {
-	dir       string // in version 2
+	dir       string // the cgroup v2 directory
 	memory    memoryGroup
-	shortages *alarm // version 1 counts a kill only in the victim's group, which a drill's keeper removes
+	shortages *oomNotifier // version 1 counts a kill only in the victim's group, which a drill's keeper removes
 }
 
-// NewChore makes a chore within the Budget of the keeper with these Roots. It returns nil if that has none.
+// NewChore creates a background task's cgroups within the Budget of the keeper with these roots. It returns nil if there is no Budget.
 func NewChore(roots []string) *Chore {
 	c := &Chore{}
-	name := chorePrefix + rand.Text()
+	name := taskGroupPrefix + rand.Text()
 	for _, root := range roots {
-		dir := filepath.Join(root+choresSuffix, name)
+		dir := filepath.Join(root+taskGroupsSuffix, name)
 		if os.Mkdir(dir, 0o755) != nil {
 			continue
 		}
@@ -48,7 +48,7 @@ func NewChore(roots []string) *Chore {
 			c.dir = dir
 		} else {
 			c.memory = memoryGroup{dir: dir, version1: true}
-			c.shortages, _ = newAlarm(dir)
+			c.shortages, _ = newOOMNotifier(dir)
 		}
 	}
 	if c.dir == "" {
@@ -61,17 +61,17 @@ func NewChore(roots []string) *Chore {
 	return c
 }
 
-// RemoveChores removes the empty groups of chores, which a killed agent leaves.
+// RemoveChores removes the empty cgroups of background tasks that a killed agent has left.
 func RemoveChores(roots []string) {
 	for _, root := range roots {
-		for _, dir := range choresOf(root) {
+		for _, dir := range backgroundTaskGroups(root) {
 			removeTree(dir)
 		}
 	}
 }
 
-func choresOf(root string) []string {
-	dirs, _ := filepath.Glob(filepath.Join(root+choresSuffix, chorePrefix+"*"))
+func backgroundTaskGroups(root string) []string {
+	dirs, _ := filepath.Glob(filepath.Join(root+taskGroupsSuffix, taskGroupPrefix+"*"))
 	return dirs
 }
 
@@ -92,8 +92,8 @@ func (c *Chore) Start(sys *syscall.SysProcAttr, start func() error) error {
 	if c == nil {
 		return start()
 	}
-	leaf := filepath.Join(c.dir, choreLeaf)
-	if err := errors.Join(os.MkdirAll(leaf, 0o755), os.MkdirAll(c.memory.dir, 0o755)); err != nil { // a new keeper removes empty ones
+	leaf := filepath.Join(c.dir, taskLeafGroup)
+	if err := errors.Join(os.MkdirAll(leaf, 0o755), os.MkdirAll(c.memory.dir, 0o755)); err != nil { // a new keeper may have removed the empty cgroups
 		return err
 	}
 	group, err := openPlain(leaf)
@@ -118,11 +118,11 @@ func (c *Chore) Start(sys *syscall.SysProcAttr, start func() error) error {
 	if err := enterThread(c.memory.dir); err != nil {
 		return err
 	}
-	defer func() { _, _ = home.WriteString("0") }() // no limit refuses a move
+	defer func() { _, _ = home.WriteString("0") }() // a memory limit never prevents moving the thread back
 	return start()
 }
 
-// SetWeight sets the share of a busy processor that all chores have together. All services together have 100.
+// SetWeight sets the CPU weight of all background tasks together. All services together have the weight 100.
 func (c *Chore) SetWeight(weight int64) {
 	_ = set(filepath.Join(filepath.Dir(c.dir), "cpu.weight"), text(weight)) // only in version 2
 }
@@ -146,15 +146,15 @@ func (c *Chore) DiskBytes() (sum int64) {
 	return sum
 }
 
-// Peak returns the most memory that it has had, with cached files; 0: not known.
+// Peak returns the task's peak memory use, including the page cache, or 0 if it is unknown.
 func (c *Chore) Peak() int64 {
-	return number(c.memory.file("memory.peak", "memory.max_usage_in_bytes"))
+	return readNumber(c.memory.file("memory.peak", "memory.max_usage_in_bytes"))
 }
 
 // LackedMemory reports whether one of its processes was killed for the machine's shortage, and not for a limit inside a drill.
 func (c *Chore) LackedMemory() bool {
 	kills := c.memory.kills()
-	return kills.Processes > 0 && kills.AtLimit == 0 || c.shortages.count() > 0 || isGroup(filepath.Join(c.dir, endedMark))
+	return kills.Processes > 0 && kills.AtLimit == 0 || c.shortages.count() > 0 || isGroup(filepath.Join(c.dir, killedMarkerGroup))
 }
 
 // Close removes its groups.

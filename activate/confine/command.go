@@ -12,8 +12,8 @@ import (
 )
 
 const (
-	commandPrefix = "isonomia-command."
-	commandTries  = 10 // another agent's EndCommands can remove a group before it is locked
+	commandPrefix           = "isonomia-command."
+	maxCommandGroupAttempts = 10 // another agent's EndCommands can remove a group before it is locked
 )
 
 // CommandGroup is the cgroup v2 of one command that the agent runs, with all that the command starts. The group has no limits of its own.
@@ -28,7 +28,7 @@ func NewCommandGroup(chore *Chore) (*CommandGroup, error) {
 	if err != nil {
 		return nil, err
 	}
-	for range commandTries {
+	for range maxCommandGroupAttempts {
 		dir := filepath.Join(parent, commandPrefix+rand.Text())
 		if err := os.MkdirAll(dir, 0o755); err != nil {
 			return nil, fmt.Errorf("make control group: %w", err)
@@ -55,7 +55,7 @@ func commandsParent(chore *Chore) (string, error) {
 // Dir returns the group's directory.
 func (g *CommandGroup) Dir() string { return g.lock.Name() }
 
-// Receive sets up sys to fork into the group.
+// Receive sets up sys so that the forked process starts in this cgroup.
 func (g *CommandGroup) Receive(sys *syscall.SysProcAttr) {
 	if g != nil {
 		sys.UseCgroupFD = true

@@ -25,9 +25,9 @@ type Group struct {
 	holds   []string          // controllers in version 2
 	old     map[string]string // by controller: its directory in version 1
 	counted bool              // its first process was forked into its pids group of version 1
-	alarm   *alarm            // see OnOutOfMemory
+	alarm   *oomNotifier      // see OnOutOfMemory
 
-	shortages, shortagesAbove *alarm // see countShortages
+	shortages, shortagesAbove *oomNotifier // see countShortages
 }
 
 // Group makes the group of a start, with its limits.

@@ -10,31 +10,30 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// A home is the cgroup v2 below which a keeper makes its groups.
-type home struct {
+// cgroupHome is the cgroup v2 below which a keeper creates its groups.
+type cgroupHome struct {
 	dir         string
-	controllers []string // that dir can give to its children
+	controllers []string // the controllers that dir can enable for its children
 }
 
-// findHome returns the nearest group, from own upwards, that can give the most controllers. The machine may lack any of
-// them: Raspberry Pi OS boots without memory. If no group can give one, the home is own. findHome changes nothing, so
-// that the keeper, its trial and Held can all ask it.
-func findHome(own string) home {
-	best := home{dir: own}
+// findHome returns the nearest cgroup, from own upwards, that can enable the most controllers, or own if none can. A machine may lack any controller:
+// Raspberry Pi OS boots without memory. findHome changes nothing, so the keeper, TryGroup and Held can all call it.
+func findHome(own string) cgroupHome {
+	best := cgroupHome{dir: own}
 	for dir := own; isGroup(dir); dir = filepath.Dir(dir) {
-		if offered := canGive(dir); len(offered) > len(best.controllers) {
-			best = home{dir, offered}
+		if offered := availableControllers(dir); len(offered) > len(best.controllers) {
+			best = cgroupHome{dir, offered}
 		}
 	}
 	return best
 }
 
-// canGive returns the controllers that a group could enable for its children, with the help of the groups above it.
-func canGive(dir string) []string {
+// availableControllers returns the controllers that a group could enable for its children, with the help of the groups above it.
+func availableControllers(dir string) []string {
 	if !isGroup(dir) || unix.Access(dir, unix.W_OK) != nil || !mayHaveControlledChildren(dir) {
 		return nil
 	}
-	all := append(listed(dir, "cgroup.controllers"), canGive(filepath.Dir(dir))...)
+	all := append(readControllers(dir, "cgroup.controllers"), availableControllers(filepath.Dir(dir))...)
 	slices.Sort(all)
 	return slices.Compact(all)
 }
@@ -50,28 +49,28 @@ func mayHaveControlledChildren(dir string) bool {
 }
 
 // enable gives the home's controllers to its children, and returns those that the kernel has accepted.
-func (h home) enable() []string {
+func (h cgroupHome) enable() []string {
 	for _, c := range h.controllers {
-		give(h.dir, c)
+		enableController(h.dir, c)
 	}
-	return slices.DeleteFunc(given(h.dir), func(c string) bool { return !slices.Contains(h.controllers, c) })
+	return slices.DeleteFunc(enabledControllers(h.dir), func(c string) bool { return !slices.Contains(h.controllers, c) })
 }
 
-// give enables a controller for the children of dir, and first in its ancestors: systemd rarely enables cpu.
-func give(dir, controller string) {
-	if slices.Contains(given(dir), controller) {
+// enableController enables a controller for the children of dir, and first in its ancestors: systemd rarely enables cpu.
+func enableController(dir, controller string) {
+	if slices.Contains(enabledControllers(dir), controller) {
 		return
 	}
-	if above := filepath.Dir(dir); !slices.Contains(listed(dir, "cgroup.controllers"), controller) && isGroup(above) {
-		give(above, controller)
+	if above := filepath.Dir(dir); !slices.Contains(readControllers(dir, "cgroup.controllers"), controller) && isGroup(above) {
+		enableController(above, controller)
 	}
 	_ = os.WriteFile(filepath.Join(dir, "cgroup.subtree_control"), []byte("+"+controller), 0)
 }
 
-// given returns the controllers that a directory gives to its children, of those that hold limits.
-func given(dir string) []string { return listed(dir, "cgroup.subtree_control") }
+// enabledControllers returns the controllers that a directory gives to its children, of those that hold limits.
+func enabledControllers(dir string) []string { return readControllers(dir, "cgroup.subtree_control") }
 
-func listed(dir, file string) []string {
+func readControllers(dir, file string) []string {
 	b, _ := os.ReadFile(filepath.Join(dir, file))
 	return slices.DeleteFunc(strings.Fields(string(b)), func(c string) bool { return !slices.Contains(controllers, c) })
 }

@@ -12,16 +12,16 @@ import (
 	"github.com/isonomia-mesh/isonomia/internal/linux/procfile"
 )
 
-// Kills counts what a lack of memory has done to a group.
+// Kills counts the OOM kills in a cgroup.
 type Kills struct {
-	Processes int64 // that the kernel has killed
+	Processes int64 // processes that the kernel has killed
 	AtLimit   int64 // how often the group's own limit has called for a kill
 }
 
 // KillsOfMachine returns how many processes the kernel has killed for lack of memory, in all groups.
 func KillsOfMachine() int64 {
 	stat, _ := os.ReadFile("/proc/vmstat")
-	return sum(stat, "oom_kill")
+	return sumFields(stat, "oom_kill")
 }
 
 func (m memoryGroup) kills() Kills {
@@ -30,7 +30,7 @@ func (m memoryGroup) kills() Kills {
 	}
 	var buf [256]byte
 	events := procfile.Read(buf[:], m.file("memory.events", "memory.oom_control"))
-	return Kills{Processes: sum(events, "oom_kill"), AtLimit: sum(events, "oom")}
+	return Kills{Processes: sumFields(events, "oom_kill"), AtLimit: sumFields(events, "oom")}
 }
 
 // Kills returns the counts. It is for one goroutine at a time.
@@ -45,13 +45,13 @@ func (g *Group) Kills() Kills {
 // OutOfMemory reports whether the kernel killed a process of the group for lack of memory.
 func (g *Group) OutOfMemory() bool { return g.memory().kills().Processes > 0 }
 
-// alarm is how version 1 tells that a group, or one above it, has run out of memory. A nil alarm is never raised.
-type alarm struct {
+// oomNotifier receives the cgroup v1 events which say that a group, or one above it, is out of memory. A nil oomNotifier never fires.
+type oomNotifier struct {
 	events *os.File
 	raised int64
 }
 
-func newAlarm(dir string) (*alarm, error) {
+func newOOMNotifier(dir string) (*oomNotifier, error) {
 	control, err := openPlain(filepath.Join(dir, "memory.oom_control"))
 	if err != nil {
 		return nil, err
@@ -65,11 +65,11 @@ func newAlarm(dir string) (*alarm, error) {
 		unix.Close(fd)
 		return nil, err
 	}
-	return &alarm{events: os.NewFile(uintptr(fd), "alarm")}, nil
+	return &oomNotifier{events: os.NewFile(uintptr(fd), "alarm")}, nil
 }
 
 // count returns how often it was raised. It does not wait.
-func (a *alarm) count() int64 {
+func (a *oomNotifier) count() int64 {
 	if a == nil {
 		return 0
 	}
@@ -81,22 +81,22 @@ func (a *alarm) count() int64 {
 	return a.raised
 }
 
-func (a *alarm) close() {
+func (a *oomNotifier) close() {
 	if a != nil {
 		a.events.Close()
 	}
 }
 
-// countShortages makes up for version 1, which does not say whose limit has caused a kill.
+// countShortages counts OOM events in the group and its parent, because cgroup v1 does not say whose limit has caused a kill.
 func (g *Group) countShortages() {
 	if dir := g.old["memory"]; dir != "" && g.limits.Memory > 0 {
-		g.shortages, _ = newAlarm(dir) // without it, kills are put down to the machine
-		g.shortagesAbove, _ = newAlarm(filepath.Dir(dir))
+		g.shortages, _ = newOOMNotifier(dir) // on an error, kills are attributed to the machine's shortage
+		g.shortagesAbove, _ = newOOMNotifier(filepath.Dir(dir))
 	}
 }
 
-// killSoon is how long after the alarm the kernel may take to kill a process.
-const killSoon = time.Second
+// oomKillDelay is how long after the alarm the kernel may take to kill a process.
+const oomKillDelay = time.Second
 
 // OnOutOfMemory calls f when the kernel has first killed a process of a group that has a limit, so that f can kill the
 // rest. Version 2 does that by itself. The notification ends with Close.
@@ -105,7 +105,7 @@ func (g *Group) OnOutOfMemory(f func()) (err error) {
 	if dir == "" || g.limits.Memory == 0 {
 		return nil
 	}
-	if g.alarm, err = newAlarm(dir); err != nil {
+	if g.alarm, err = newOOMNotifier(dir); err != nil {
 		return err
 	}
 	go func() {
@@ -115,7 +115,7 @@ func (g *Group) OnOutOfMemory(f func()) (err error) {
 				return
 			}
 			// Groups above this one raise the alarm here, too. Then it concerns this one only if a process of it is killed.
-			for give := time.Now().Add(killSoon); time.Now().Before(give); time.Sleep(5 * time.Millisecond) {
+			for give := time.Now().Add(oomKillDelay); time.Now().Before(give); time.Sleep(5 * time.Millisecond) {
 				if g.OutOfMemory() {
 					f()
 					return

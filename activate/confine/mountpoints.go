@@ -9,8 +9,8 @@ import (
 	"strings"
 )
 
-// An image chooses where its links lead. But whoever sets up its root directory, be that a container runtime or this package,
-// takes /dev, /proc and /sys for the file systems that were mounted there. runc 1.1 even writes to /dev by its path on the node.
+// kernelDirs must be real directories, because an image's symlinks can point anywhere, and both container runtimes and this package assume that these
+// paths are the file systems mounted there. runc 1.1 even writes to /dev by its path on the node.
 
 var kernelDirs = []string{"dev", "proc", "sys"}
 

@@ -15,7 +15,7 @@ import (
 	"github.com/isonomia-mesh/isonomia/internal/nix/storepath"
 )
 
-// Closures returns the directories with store paths that these packages have.
+// Closures returns the directories of Nix store paths that these packages contain.
 func Closures(packages ...string) (dirs []string) {
 	for _, pkg := range packages {
 		dir := filepath.Join(pkg, storepath.InPackage)
@@ -37,9 +37,9 @@ func EnterClosures(dirs []string) error {
 
 // mountStore mounts the read-only union of the closures and the machine's own store. On NixOS even /bin/sh leads into that.
 func mountStore(at string, closures []string) error {
-	defer unix.Umask(unix.Umask(0o022)) // this thread's own
+	defer unix.Umask(unix.Umask(0o022)) // the umask is private to this thread
 	if _, err := os.Stat(at); errors.Is(err, fs.ErrNotExist) {
-		if err := rootWith(at); err != nil {
+		if err := remountRootWithDir(at); err != nil {
 			return err
 		}
 	}
@@ -65,8 +65,8 @@ func mountEmpty(at string) error {
 	return os.NewSyscallError("mount a tmpfs", unix.Mount("tmpfs", at, "tmpfs", unix.MS_NOSUID|unix.MS_NODEV, "mode=0755"))
 }
 
-// rootWith replaces the namespace's root directory with one that has the same entries, and dir. So the machine needs no mount point.
-func rootWith(dir string) error {
+// remountRootWithDir replaces the namespace's root directory with one that has the same entries, and dir. So the machine needs no mount point.
+func remountRootWithDir(dir string) error {
 	const scratch = "/proc" // any directory will do once it is cloned
 	entries, err := os.ReadDir("/")
 	if err != nil {

@@ -16,14 +16,14 @@ import (
 // Namespace identifies a mount namespace; 0 is none.
 type Namespace uint64
 
-// CurrentNamespace returns that of the calling thread.
+// CurrentNamespace returns the mount namespace of the calling thread.
 func CurrentNamespace() Namespace {
 	var st unix.Stat_t
 	_ = unix.Stat("/proc/thread-self/ns/mnt", &st)
 	return Namespace(st.Ino)
 }
 
-// Run calls f in the namespace, if one of the processes is still there. A program may have gone to another, even to the machine's.
+// Run calls f in the namespace, if one of the processes is still in it. A program may have moved to another namespace, even the machine's.
 func (n Namespace) Run(pids []int, f func() error) error {
 	for _, pid := range pids {
 		ns, err := openPlain(fmt.Sprintf("/proc/%d/ns/mnt", pid))
@@ -67,30 +67,30 @@ func MountLink(link, at string, u User) error {
 }
 
 const (
-	maxEdited = 16 << 20 // bytes of a file that Edit reads
-	editTries = 3
+	maxEditedFileBytes = 16 << 20
+	editTries          = 3
 )
 
 // Edit replaces a file in the calling thread's Root by rename. The program owns that tree, so Edit leaves alone all but a regular
 // file to which neither a link nor a mount leads.
 func Edit(path string, edit func(text string) string) error {
-	dir, err := openDirectly(unix.AT_FDCWD, filepath.Dir(path), unix.O_PATH|unix.O_DIRECTORY)
+	dir, err := openNoLinksOrMounts(unix.AT_FDCWD, filepath.Dir(path), unix.O_PATH|unix.O_DIRECTORY)
 	if dir == nil {
 		return err
 	}
-	dir = writable(dir)
+	dir = remountWritable(dir)
 	defer dir.Close()
-	file, err := openDirectly(int(dir.Fd()), filepath.Base(path), unix.O_RDONLY|unix.O_NONBLOCK)
+	file, err := openNoLinksOrMounts(int(dir.Fd()), filepath.Base(path), unix.O_RDONLY|unix.O_NONBLOCK)
 	if file == nil {
 		return err
 	}
 	defer file.Close()
 	var st unix.Stat_t
-	if err := unix.Fstat(int(file.Fd()), &st); err != nil || st.Mode&unix.S_IFMT != unix.S_IFREG || st.Size > maxEdited {
+	if err := unix.Fstat(int(file.Fd()), &st); err != nil || st.Mode&unix.S_IFMT != unix.S_IFREG || st.Size > maxEditedFileBytes {
 		return err
 	}
 	for try, before := 0, ""; try < editTries; try++ { // again if the program has written to the old file meanwhile
-		text, err := io.ReadAll(io.NewSectionReader(file, 0, maxEdited))
+		text, err := io.ReadAll(io.NewSectionReader(file, 0, maxEditedFileBytes))
 		if err != nil || try > 0 && string(text) == before {
 			return err
 		}
@@ -105,7 +105,7 @@ func Edit(path string, edit func(text string) string) error {
 // ReadDirectly returns the beginning of a file in the calling thread's Root, or "" for a file that Edit would leave alone.
 func ReadDirectly(path string) (string, error) {
 	const most = 64 << 10
-	file, err := openDirectly(unix.AT_FDCWD, path, unix.O_RDONLY|unix.O_NONBLOCK)
+	file, err := openNoLinksOrMounts(unix.AT_FDCWD, path, unix.O_RDONLY|unix.O_NONBLOCK)
 	if file == nil {
 		return "", err
 	}
@@ -117,8 +117,8 @@ func ReadDirectly(path string) (string, error) {
 	return string(text), err
 }
 
-// openDirectly returns nil without an error if there is no such file, or a link or a mount is on the way.
-func openDirectly(dir int, path string, flags uint64) (*os.File, error) {
+// openNoLinksOrMounts returns nil without an error if there is no such file, or a link or a mount is on the way.
+func openNoLinksOrMounts(dir int, path string, flags uint64) (*os.File, error) {
 	fd, err := unix.Openat2(dir, path, &unix.OpenHow{Flags: flags | unix.O_CLOEXEC, Resolve: unix.RESOLVE_NO_SYMLINKS | unix.RESOLVE_NO_XDEV})
 	switch {
 	case err == nil:
@@ -131,7 +131,7 @@ func openDirectly(dir int, path string, flags uint64) (*os.File, error) {
 
 func replaceAt(dir int, name, text string, like unix.Stat_t) error {
 	fresh := "." + name + ".isonomia"
-	_ = unix.Unlinkat(dir, fresh, 0) // what a failure has left
+	_ = unix.Unlinkat(dir, fresh, 0) // left over from an earlier failure
 	fd, err := unix.Openat(dir, fresh, unix.O_WRONLY|unix.O_CREAT|unix.O_EXCL|unix.O_CLOEXEC, 0o600)
 	if err != nil {
 		return err

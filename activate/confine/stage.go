@@ -43,7 +43,7 @@ func (r Root) Stage(dir string, o Owners) (Staged, error) {
 	if err := OwnMounts(); err != nil {
 		return s, err
 	}
-	unix.Umask(0o022) // this thread's own
+	unix.Umask(0o022) // the umask is private to this thread
 	if err := unix.Mount("tmpfs", dir, "tmpfs", 0, "mode=711"); err != nil {
 		return s, fmt.Errorf("make mount points: %w", err)
 	}
@@ -129,8 +129,8 @@ func (b Bind) mapOwners(mount int, ids *os.File) error {
 // Dirs returns the group's directory in version 2, and those in version 1 by controller.
 func (g *Group) Dirs() (version2 string, version1 map[string]string) { return g.dir, maps.Clone(g.old) }
 
-// writable returns dir, or in its place a private mount of it if a container has it read-only.
-func writable(dir *os.File) *os.File {
+// remountWritable returns dir, or in its place a private mount of it if a container has it read-only.
+func remountWritable(dir *os.File) *os.File {
 	if st := new(unix.Statfs_t); unix.Fstatfs(int(dir.Fd()), st) != nil || st.Flags&unix.ST_RDONLY == 0 {
 		return dir
 	}
@@ -138,7 +138,7 @@ func writable(dir *os.File) *os.File {
 	if err != nil {
 		return dir
 	}
-	_ = unix.MountSetattr(fd, "", unix.AT_EMPTY_PATH, &unix.MountAttr{Attr_clr: unix.MOUNT_ATTR_RDONLY}) // writing tells
+	_ = unix.MountSetattr(fd, "", unix.AT_EMPTY_PATH, &unix.MountAttr{Attr_clr: unix.MOUNT_ATTR_RDONLY}) // a failure shows when the caller writes
 	defer dir.Close()
 	return os.NewFile(uintptr(fd), dir.Name())
 }

@@ -21,7 +21,7 @@ func CoverWithMemory(dir string) error {
 	return unix.Mount("tmpfs", dir, "tmpfs", unix.MS_NOSUID|unix.MS_NODEV, "mode=755")
 }
 
-// Become is Make for the calling thread, which cannot return. Its children gain no privileges.
+// Become is like Make, but moves the calling thread permanently into the new root. Its children cannot gain privileges.
 func (r Root) Become(owner *os.File, u User) error {
 	ns, err := r.build(owner, u)
 	if err != nil {
@@ -33,7 +33,7 @@ func (r Root) Become(owner *os.File, u User) error {
 // rootMaps has the results of AsRoot, by user and group.
 var rootMaps sync.Map
 
-// AsRoot returns the owner for Become, which stays open; nil if the machine has no user namespaces.
+// AsRoot returns a user namespace that maps root to u, for Become. It is cached and stays open, and is nil without user namespaces.
 func AsRoot(u User) *os.File {
 	key := [2]uint32{u.UID, u.GID}
 	known, _ := rootMaps.Load(key)

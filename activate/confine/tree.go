@@ -65,7 +65,7 @@ func Open(mark string, try func(group *os.File) error) (*Tree, error) {
 // Inherit is like Open, for a keeper whose previous program had the directories of t. If it had none, or they have no
 // controllers, and another place has some, new starts get a new Root there.
 func (t Tree) Inherit(mark string, try func(group *os.File) error) *Tree {
-	t.old, t.holds = formerRoots(mark), given(t.Root)
+	t.old, t.holds = formerRoots(mark), enabledControllers(t.Root)
 	t.lockOld()
 	if t.Former != "" || len(t.holds) > 0 {
 		return &t
@@ -275,7 +275,7 @@ func removeRoot(root string) {
 	for _, dir := range families {
 		_ = unix.Rmdir(dir)
 	}
-	removeTree(root + choresSuffix)
+	removeTree(root + taskGroupsSuffix)
 	_ = unix.Rmdir(root)
 }
 

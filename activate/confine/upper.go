@@ -49,7 +49,7 @@ func prepareOverlay(at string, owner User) error {
 	}
 	defer unix.Close(root)
 	var system unix.Statfs_t
-	if unix.Fstatfs(root, &system) == nil && system.Flags&unix.ST_RDONLY != 0 { // overlayfs falls back to that without an error
+	if unix.Fstatfs(root, &system) == nil && system.Flags&unix.ST_RDONLY != 0 { // overlayfs silently falls back to read-only
 		return errors.New("the writable layer cannot be written; see isonomia df, because the disk may be full")
 	}
 	for _, name := range kernelDirs {

@@ -7,12 +7,12 @@ import (
 	"github.com/isonomia-mesh/isonomia/internal/linux/cgroup"
 )
 
-// Waits tell a group that is held back by its own limits from one on a starved machine.
+// Waits holds a cgroup's throttling and stall times, which show whether its own limits or a starved machine slow it down.
 type Waits struct {
-	Throttled     time.Duration `json:"throttled_ns,omitempty"`    // by its own quota
-	MemoryStall   time.Duration `json:"memory_stall_ns,omitempty"` // of some of its tasks
-	CPUStall      time.Duration `json:"cpu_stall_ns,omitempty"`    // likewise
-	AtMemoryLimit bool          `json:"at_memory_limit,omitempty"` // its own, with cached files
+	Throttled     time.Duration `json:"throttled_ns,omitempty"`    // time throttled by its own CPU quota
+	MemoryStall   time.Duration `json:"memory_stall_ns,omitempty"` // time in which some of its tasks waited for memory
+	CPUStall      time.Duration `json:"cpu_stall_ns,omitempty"`    // time in which some of its tasks waited for a CPU
+	AtMemoryLimit bool          `json:"at_memory_limit,omitempty"` // near its own limit, counting the page cache
 }
 
 // Waits returns the totals since the group was made. What the kernel does not count is 0.

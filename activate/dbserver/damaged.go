@@ -3,7 +3,7 @@ package dbserver
 import "strconv"
 
 const (
-	// Damaged stands in the place of a digest of facts, for a state that cannot be dumped.
+	// Damaged is recorded instead of a digest for a database that cannot be dumped.
 	Damaged = "damaged"
 	// DamagedStem is how each result of DamagedSuffix begins.
 	DamagedStem = ".da"

@@ -13,15 +13,15 @@ import (
 )
 
 const (
-	// scratchStart is how long a scratch server may take to make its files, and to start. It runs at a low priority.
-	scratchStart = 5 * time.Minute
-	// maxSocketDir leaves room for a socket's name in the 107 bytes of its path.
-	maxSocketDir = 85
+	// scratchStartTimeout is how long a temporary server may take to create its files and start. It runs at a low priority.
+	scratchStartTimeout = 5 * time.Minute
+	// maxSocketDirLength leaves room for a socket's name in the 107 bytes of its path.
+	maxSocketDirLength = 85
 )
 
 // Scratch is a database server that lives for one test restore. It has no network, sees only its own files, and dies with the agent.
 type Scratch struct {
-	Dir     string // for its files
+	Dir     string // holds the server's files
 	Sockets string // a directory with a short path
 	user    *runner.User
 }
@@ -33,7 +33,7 @@ func NewScratch(dir string, user *runner.User) (_ *Scratch, err error) {
 	}
 	s := &Scratch{Dir: filepath.Join(dir, "server"), user: user}
 	s.Sockets = s.Dir
-	if err = os.Mkdir(s.Dir, 0o700); err == nil && len(s.Dir) > maxSocketDir {
+	if err = os.Mkdir(s.Dir, 0o700); err == nil && len(s.Dir) > maxSocketDirLength {
 		s.Sockets, err = os.MkdirTemp("/tmp", "isonomia-scratch-")
 	}
 	if err == nil && user != nil {
@@ -46,17 +46,17 @@ func NewScratch(dir string, user *runner.User) (_ *Scratch, err error) {
 	return s, nil
 }
 
-// Close removes what lies outside the caller's directory.
+// Close removes the socket directory if it was created outside the caller's directory.
 func (s *Scratch) Close() {
 	if s.Sockets != s.Dir {
-		_ = os.RemoveAll(s.Sockets) // at worst a dead socket stays
+		_ = os.RemoveAll(s.Sockets) // at worst, an unused socket file remains
 	}
 }
 
 // Command returns a confined command for one of the server's programs.
 func (s *Scratch) Command(program string, args ...string) runner.Command {
 	return runner.Command{Program: program, Dirs: []string{filepath.Dir(program)}, Args: args, Env: []string{"TMPDIR=" + s.Dir}, Dir: s.Dir,
-		User: s.user, View: &runner.View{Write: []string{s.Dir, s.Sockets}}, Isolated: true, Timeout: scratchStart}
+		User: s.user, View: &runner.View{Write: []string{s.Dir, s.Sockets}}, Isolated: true, Timeout: scratchStartTimeout}
 }
 
 // Serve starts a server, waits until ready returns nil, calls use, and kills the server. If the server does not start, or
@@ -72,7 +72,7 @@ func Serve(ctx context.Context, server runner.Command, ready, use func(context.C
 	}()
 	defer func() { stop(nil); <-ended }()
 
-	if err := Await(ctx, scratchStart, func() error { return ready(ctx) }); err != nil {
+	if err := Await(ctx, scratchStartTimeout, func() error { return ready(ctx) }); err != nil {
 		if ctx.Err() != nil {
 			err = context.Cause(ctx)
 		}

@@ -520,7 +520,7 @@ func (w *work) replace(ctx context.Context, p activate.Payload, unused bool) err
 	}
 	defer os.RemoveAll(private)
 	kept := filepath.Join(private, "snapshot")
-	before, err := w.current(ctx)
+	before, err := w.identifyCurrentData(ctx)
 	if err == nil {
 		dir, _ := w.snapshots()
 		err = statedir.Take(filepath.Join(dir, before.name), kept)
@@ -532,7 +532,7 @@ func (w *work) replace(ctx context.Context, p activate.Payload, unused bool) err
 	if id == "" || id != filepath.Base(id) {
 		id = "imported"
 	}
-	wanted, err := identify(p.Dir, id)
+	wanted, err := identifySnapshot(p.Dir, id)
 	if err != nil {
 		return err
 	}

@@ -20,17 +20,17 @@ import (
 // minHashDigits is the length of an MD5 sum, the shortest hash that modules name snapshots by.
 const minHashDigits = 32
 
-// identity tells snapshots apart. The name alone does not: it may be a revision or a time, which can recur with other data.
-type identity struct{ name, digest string }
+// snapshotIdentity tells snapshots apart. The name alone does not: it may be a revision or a time, which can recur with other data.
+type snapshotIdentity struct{ name, digest string }
 
 // same reports whether two snapshots are known to hold the same data. A module's own hash counts too: it may leave out a dump's date.
-func (a identity) same(b identity) bool {
+func (a snapshotIdentity) same(b snapshotIdentity) bool {
 	isHash := len(a.name) >= minHashDigits && strings.Trim(a.name, "0123456789abcdef") == ""
 	return a.digest == b.digest || isHash && a.name == b.name
 }
 
-// identify hashes the paths, contents and link targets of the snapshot in dir.
-func identify(dir, name string) (identity, error) {
+// identifySnapshot hashes the paths, contents and link targets of the snapshot in dir.
+func identifySnapshot(dir, name string) (snapshotIdentity, error) {
 	sum := sha256.New()
 	err := statedir.Walk(dir, func(e *statedir.Entry) error {
 		fmt.Fprintf(sum, "%q", e.Path)
@@ -51,23 +51,23 @@ func identify(dir, name string) (identity, error) {
 		}
 		return nil
 	})
-	return identity{name, hex.EncodeToString(sum.Sum(nil))}, err
+	return snapshotIdentity{name, hex.EncodeToString(sum.Sum(nil))}, err
 }
 
-// current has the module take a snapshot, and identifies it.
-func (w *work) current(ctx context.Context) (identity, error) {
+// identifyCurrentData has the module take a snapshot, and returns the snapshot's identity.
+func (w *work) identifyCurrentData(ctx context.Context) (snapshotIdentity, error) {
 	name, err := w.snapshot(ctx)
 	if err != nil {
-		return identity{}, err
+		return snapshotIdentity{}, err
 	}
 	dir, _ := w.snapshots()
-	return identify(filepath.Join(dir, name), name)
+	return identifySnapshot(filepath.Join(dir, name), name)
 }
 
 // checkRestored returns an error if a restore left the state as it was, although it should have changed it.
 // A restored state need not dump to the same bytes again, so the result is recorded: the same restore may be repeated.
-func (w *work) checkRestored(ctx context.Context, before, wanted identity) error {
-	now, err := w.current(ctx)
+func (w *work) checkRestored(ctx context.Context, before, wanted snapshotIdentity) error {
+	now, err := w.identifyCurrentData(ctx)
 	if err != nil {
 		return err
 	}
@@ -75,7 +75,7 @@ func (w *work) checkRestored(ctx context.Context, before, wanted identity) error
 	last, _ := os.ReadFile(record) // there is none before the first restore
 	if now.same(before) && !now.same(wanted) && string(last) != result {
 		wait.For(ctx, time.Second) // dumps that contain the time are equal only within a second, which proves nothing
-		if now, err = w.current(ctx); err != nil {
+		if now, err = w.identifyCurrentData(ctx); err != nil {
 			return err
 		}
 		if now.same(before) {

@@ -22,8 +22,8 @@ const VolumeType = types.Volume
 // factNew marks the snapshot of an empty volume whose first start is still to come.
 const factNew = "new"
 
-// Volume keeps directories that the programs of images mount. Owners and modes inside are theirs, so only the agent may
-// enter the directory above.
+// Volume is the module for shared volumes: directories that containers and images mount. The owners and modes of the files belong to those programs,
+// so only the agent may enter the parent directory.
 type Volume struct{ registry.Directory }
 
 var _ interface {
@@ -59,7 +59,7 @@ func (m *Volume) Create(_ context.Context, in activate.Instance) error {
 	return m.Make(in, false, func(dir string) error { return cmp.Or(os.Mkdir(dir, 0o700), note.Fill(dir)) })
 }
 
-// Start lets programs mount the volume. One on which no program has been ready begins anew if its package has changed.
+// Start lets programs mount the volume. If no program has become ready on it yet and its package has changed, it is filled again.
 func (m *Volume) Start(ctx context.Context, in activate.Instance) error {
 	if err := m.Create(ctx, in); err != nil {
 		return err
@@ -75,7 +75,7 @@ func (m *Volume) Start(ctx context.Context, in activate.Instance) error {
 	return m.Open(in)
 }
 
-// Dump returns the volume's directory, but never with half of a first start in it.
+// Dump returns the volume's directory, but never with the files of an unfinished first start.
 func (m *Volume) Dump(ctx context.Context, in activate.Instance, _ string, final bool) (activate.Payload, error) {
 	return statedir.Dump(ctx, m, in, final)
 }
@@ -89,7 +89,7 @@ func (m *Volume) Locate(ctx context.Context, in activate.Instance, final bool) (
 		err = fmt.Errorf("%w: the volume is still being initialized by the first start of a service; try again when that service is ready", activate.ErrBusy)
 	default:
 		if _, err = m.Source(in, final); err == nil {
-			note.Package = "" // it may be gone; Start fills the volume again
+			note.Package = "" // the package may be gone; Start fills the volume again
 			err = volumeOf(in).Reset(*note)
 		}
 	}
@@ -135,7 +135,7 @@ func (m *Volume) Load(_ context.Context, in activate.Instance, p activate.Payloa
 	return v.Write(firststart.Note{Owner: owner})
 }
 
-// Verify counts again.
+// Verify counts the volume's files again, and compares the result with the payload's facts.
 func (m *Volume) Verify(ctx context.Context, in activate.Instance, p activate.Payload) error {
 	return (&Module{m.Directory}).Verify(ctx, in, p)
 }
@@ -148,7 +148,7 @@ func (m *Volume) Delete(ctx context.Context, in activate.Instance) error {
 	return volumeOf(in).Forget()
 }
 
-// Shell refuses: the owners of the files mean something only in an image.
+// Shell always fails, because the owners of a volume's files are meaningful only inside a service that mounts it.
 func (*Volume) Shell(in activate.Instance) (runner.Command, error) {
 	return runner.Command{}, fmt.Errorf("%s is a volume: run the command in a service that mounts it", in.Service)
 }

@@ -11,12 +11,12 @@ import (
 	"github.com/isonomia-mesh/isonomia/internal/durable"
 )
 
-// allowanceFile in DIR has the logs.Allowance as JSON, unless that is the default. It is a file and no request, so that it
-// outlives a keeper, and so that an older keeper is asked nothing that it does not know.
+// allowanceFile, in the data directory, holds the log limits (logs.Allowance) as JSON unless they are the defaults. A file outlives the keeper, and
+// unlike a new request it does not confuse an older keeper.
 const allowanceFile = "keeper.allowance"
 
-// SetAllowance sets the allowance of all logs of the keeper in dir, those of running starts too. The keeper reads it when
-// it starts, and when a client connects.
+// SetAllowance sets the rate and size limits of all service logs of the keeper in dir, including those of running services. The keeper reads the
+// limits when it starts, and when a client connects.
 func SetAllowance(dir string, a logs.Allowance) error {
 	if have, err := readAllowance(dir); err == nil && have == a {
 		return nil

@@ -13,38 +13,38 @@ import (
 )
 
 const (
-	budgetEvery = time.Second
-	rankEvery   = 10 * time.Second // on a machine that is half full, and for the protections
-	// rankSteps is into how many parts the ceiling is cut. Services are ranked anew when their use has changed by one.
+	memoryCheckInterval = time.Second
+	oomRankInterval     = 10 * time.Second // interval for updating memory protections, and the OOM ranking on a machine that is half full
+	// rankSteps divides the memory ceiling into steps. Services are ranked again when their total use has changed by one step.
 	rankSteps = 32
-	// The keeper looks again before a leak of fastestLeak bytes a second could fill the machine, but not within quickestLook.
-	fastestLeak  = 1 << 30
-	quickestLook = 50 * time.Millisecond
+	// The keeper checks memory again before a leak of this many bytes a second could fill the machine, but at most every minCheckInterval.
+	fastestLeakBytesPerSecond = 1 << 30
+	minCheckInterval          = 50 * time.Millisecond
 )
 
 // memoryBudget is what the keeper last knew of the node's memory.
 type memoryBudget struct {
-	*confine.Budget // nil: it has none, and only notices kills
+	*confine.Budget // nil if the keeper cannot set limits, and only records OOM kills
 
 	mu   sync.Mutex // guards last
-	last survey
+	last memorySurvey
 }
 
-// survey is a look at the machine, with the last ranking of its services.
-type survey struct {
+// memorySurvey is a measurement of the machine's memory, with the latest OOM ranking of its services.
+type memorySurvey struct {
 	machine  shortage.Machine
 	baseline shortage.Baseline
 	services []shortage.Service
 	newScore int
 }
 
-func (b *memoryBudget) survey() survey {
+func (b *memoryBudget) lastSurvey() memorySurvey {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	return b.last
 }
 
-func (b *memoryBudget) publish(s survey) {
+func (b *memoryBudget) publish(s memorySurvey) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	b.last = s
@@ -57,27 +57,29 @@ func (b *memoryBudget) open(groups *confine.Tree) {
 	}
 }
 
-// scoreOfNew returns the oom_score_adj of a new start. The keeper's may be lower, so that it outlives services.
-func (b *memoryBudget) scoreOfNew() int { return max(b.survey().newScore, confine.Score(), 0) }
+// oomScoreForNewStart returns the oom_score_adj of a new start. The keeper's may be lower, so that it outlives services.
+func (b *memoryBudget) oomScoreForNewStart() int {
+	return max(b.lastSurvey().newScore, confine.Score(), 0)
+}
 
-// budgetLoop is the state of keepBudget.
+// budgetLoop holds the variables that enforceMemoryBudget keeps between iterations.
 type budgetLoop struct {
-	survey
+	memorySurvey
 	k *keeper
 
 	looked, ranked, protected time.Time
-	rankedUse                 int64 // of all services
-	protection                int64 // their sum
-	kills                     int64 // of the machine
+	rankedUse                 int64 // memory use of all services at the last ranking
+	protection                int64 // sum of all services' memory protections
+	kills                     int64 // the machine's OOM kill counter
 
 	stall, choreStall shortage.Stall
 	calm              time.Time                 // when stall was last 0
-	waits             map[string]shortage.Waits // by start, while the machine is short
+	waits             map[string]shortage.Waits // by start id; recorded only while the machine is short of memory
 	choreWaits        shortage.Waits
 }
 
-// keepBudget notices kills, keeps ceiling, protections and scores up to date, and ends a lasting stall.
-func (k *keeper) keepBudget(ctx context.Context) {
+// enforceMemoryBudget records OOM kills, updates memory limits, protections and OOM scores, and resolves lasting memory stalls.
+func (k *keeper) enforceMemoryBudget(ctx context.Context) {
 	l := &budgetLoop{k: k}
 	if k.budget.Budget != nil {
 		defer k.budget.Close()
@@ -86,57 +88,57 @@ func (k *keeper) keepBudget(ctx context.Context) {
 		select {
 		case <-ctx.Done():
 			return
-		case <-time.After(l.turn()):
+		case <-time.After(l.step()):
 		}
 	}
 }
 
-// turn returns the time until the next. Most turns read one figure.
-func (l *budgetLoop) turn() time.Duration {
+// step runs one iteration, and returns the delay until the next. Most iterations read only the services' total memory use.
+func (l *budgetLoop) step() time.Duration {
 	b := &l.k.budget
 	if b.Budget == nil {
-		l.noticeKills()
-		return budgetEvery
+		l.recordOOMKills()
+		return memoryCheckInterval
 	}
 	change := b.Services().Total() - l.rankedUse
 	changed := max(change, -change) >= l.machine.Ceiling/rankSteps
-	if changed || time.Since(l.looked) >= budgetEvery {
-		l.noticeKills() // while the survey still shows the victims
-		l.look(changed)
-		b.publish(l.survey)
+	if changed || time.Since(l.looked) >= memoryCheckInterval {
+		l.recordOOMKills() // while the survey still shows the victims
+		l.checkMemory(changed)
+		b.publish(l.memorySurvey)
 	}
-	untilFull := time.Second * time.Duration(min(l.machine.UntilKill(), fastestLeak)) / fastestLeak
+	untilFull := time.Second * time.Duration(min(l.machine.UntilKill(), fastestLeakBytesPerSecond)) / fastestLeakBytesPerSecond
 	if changed {
 		untilFull /= 4
 	}
-	return max(untilFull, quickestLook)
+	return max(untilFull, minCheckInterval)
 }
 
-func (l *budgetLoop) noticeKills() {
+func (l *budgetLoop) recordOOMKills() {
 	if kills := confine.KillsOfMachine(); kills != l.kills {
 		l.kills = kills
-		for _, in := range l.k.live() {
-			l.k.noticeKills(in)
+		for _, in := range l.k.liveInstances() {
+			l.k.recordOOMKills(in)
 		}
 	}
 }
 
-func (l *budgetLoop) look(changed bool) {
+func (l *budgetLoop) checkMemory(changed bool) {
 	span := time.Since(l.looked)
 	l.looked = time.Now()
 	blamedOutside := l.baseline.BlamesOutside(l.machine)
 	l.setLimits()
 	l.baseline = l.baseline.After(l.machine, span)
 	halfFull := l.machine.All.Total() > l.machine.Size/2
-	if changed || blamedOutside != l.baseline.BlamesOutside(l.machine) || halfFull && time.Since(l.ranked) >= rankEvery {
-		l.rank()
+	if changed || blamedOutside != l.baseline.BlamesOutside(l.machine) || halfFull && time.Since(l.ranked) >= oomRankInterval {
+		l.rankServices()
 	}
-	if changed || time.Since(l.protected) >= rankEvery {
+	if changed || time.Since(l.protected) >= oomRankInterval {
 		l.protected = time.Now()
 		l.k.budget.Protect(l.machine, l.protection)
 	}
-	l.endStalledChores(span)
-	l.endStall(span)
+	l.killStalledBackgroundTasks(span)
+	l.resolveMemoryStall(span)
 }
 
 func (l *budgetLoop) setLimits() {
@@ -153,7 +155,7 @@ func (l *budgetLoop) setLimits() {
 		}
 	}
 	next := m.NextCeiling()
-	if b.SetCeiling(next) == nil { // version 1 refuses if the services have just grown
+	if b.SetCeiling(next) == nil { // cgroup v1 refuses the limit if the services have just grown beyond it
 		m.Ceiling = next
 	}
 	m.Ceiling = cmp.Or(m.Ceiling, m.Size)
@@ -161,9 +163,9 @@ func (l *budgetLoop) setLimits() {
 	l.machine = m
 }
 
-// rank tells the kernel whom to take memory from, and whom to kill.
-func (l *budgetLoop) rank() {
-	live := l.k.live()
+// rankServices sets each service's memory protection and OOM score, which tell the kernel what to reclaim and kill first.
+func (l *budgetLoop) rankServices() {
+	live := l.k.liveInstances()
 	l.ranked = time.Now()
 	l.rankedUse = l.machine.Services.Total()
 	l.services = consumers(live)
@@ -180,7 +182,7 @@ func (l *budgetLoop) rank() {
 	}
 }
 
-func (l *budgetLoop) endStalledChores(span time.Duration) {
+func (l *budgetLoop) killStalledBackgroundTasks(span time.Duration) {
 	if !l.machine.ChoresAreShort() {
 		l.choreStall = 0
 		l.choreWaits = shortage.Waits{}
@@ -194,37 +196,37 @@ func (l *budgetLoop) endStalledChores(span time.Duration) {
 	}
 }
 
-func (l *budgetLoop) endStall(span time.Duration) {
+func (l *budgetLoop) resolveMemoryStall(span time.Duration) {
 	if l.stall == 0 {
 		l.calm = time.Now()
 	}
 	waited := l.longestWait()
-	if l.machine.IsShort() && l.k.kills.hasShortageWithin(budgetEvery) { // a container may fork as fast as the kernel kills
+	if l.machine.IsShort() && l.k.kills.hasShortageWithin(memoryCheckInterval) { // a container may fork as fast as the kernel kills
 		waited = span
 	}
 	if l.stall = l.stall.After(l.machine, span, waited); !l.stall.IsLasting(l.machine) {
 		return
 	}
 	l.stall = 0
-	live := l.k.live()
+	live := l.k.liveInstances()
 	// Pages that wait for a mirror cannot be freed, which stalls every service. No kill would help.
 	if slices.ContainsFunc(live, func(in *instance) bool { return l.k.wasHeld(in, time.Since(l.calm)) }) {
 		return
 	}
 	all := consumers(live)
-	l.setLimits() // if the kernel has just killed the culprit, the next largest must not end in its place
+	l.setLimits() // measure again: if the kernel has just killed the culprit, the next largest service must not be killed too
 	remedy := shortage.RemedyFor(l.machine, l.baseline, all)
 	if remedy.Chores {
 		l.k.budget.EndChores()
 	}
 	for _, in := range live {
 		if in.spec.ID == remedy.Service {
-			l.k.endForStall(in)
+			l.k.killForMemoryStall(in)
 		}
 	}
 }
 
-// longestWait returns for how long the machine's shortage has held up any one start since the last look.
+// longestWait returns the longest time that any process group has waited for memory since the last check.
 func (l *budgetLoop) longestWait() (longest time.Duration) {
 	before := l.waits
 	l.waits = nil
@@ -232,7 +234,7 @@ func (l *budgetLoop) longestWait() (longest time.Duration) {
 		return 0
 	}
 	l.waits = map[string]shortage.Waits{}
-	for _, in := range l.k.live() {
+	for _, in := range l.k.liveInstances() {
 		now, atLimit := in.group.MemoryWaits()
 		l.waits[in.spec.ID] = now
 		if last, known := before[in.spec.ID]; known && !atLimit {

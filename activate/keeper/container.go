@@ -23,9 +23,9 @@ type Container struct {
 	Hostname string `json:"hostname"`
 	// User runs the program. Outside the container its ids are those of Spec.User.
 	User User `json:"user"`
-	// Runtime is the path of the one to use; "": the first that is installed.
+	// Runtime is the path of the OCI runtime to use. If empty, the first installed runtime is used.
 	Runtime string `json:"runtime,omitempty"`
-	// AllowedDevices are the node's, which a privileged container gets. DisksAndMemory says whether a device may be one of those.
+	// AllowedDevices are the node's devices that a privileged container gets. DisksAndMemory also permits disk and memory devices.
 	AllowedDevices []string `json:"allowed_devices,omitempty"`
 	DisksAndMemory bool     `json:"disks_and_memory,omitempty"`
 }
@@ -40,8 +40,8 @@ var (
 	ErrUndecided    = oci.ErrUndecided
 )
 
-// ContainerRuntime returns the name of the first runtime that is installed, or what plainly keeps containers from this
-// machine. It tries nothing: see TryContainer.
+// ContainerRuntime returns the name of the first installed OCI runtime, or an error if this machine obviously cannot run containers. Unlike
+// TryContainer, it runs no test.
 func ContainerRuntime() (string, error) {
 	installed, err := oci.Installed()
 	if err != nil {
@@ -50,8 +50,8 @@ func ContainerRuntime() (string, error) {
 	return filepath.Base(installed[0]), nil
 }
 
-// TryContainer returns the name of the first runtime that runs a container with its files in dir, or "". The error says
-// why those before it do not. This process remembers a success until the runtimes change.
+// TryContainer returns the name of the first OCI runtime that can run a test container with its files in dir, or "". The error explains why the
+// earlier runtimes failed. A success is cached until the installed runtimes change.
 func TryContainer(ctx context.Context, dir string) (runtime string, err error) {
 	choice := oci.Choose(ctx, dir)
 	_, runtime = filepath.Split(choice.Runtime)
@@ -78,12 +78,12 @@ func (k *keeper) runContainer(in *instance, stdout, stderr *os.File) (_ <-chan s
 		return nil, err
 	}
 	defer spaces.Close()
-	config.Score = k.budget.scoreOfNew()
+	config.Score = k.budget.oomScoreForNewStart()
 	devices := oci.DeviceRights{Allowed: in.spec.Container.AllowedDevices, DisksAndMemory: in.spec.Container.DisksAndMemory}
 	if config.Devices, err = devices.Find(config.Options); err != nil {
 		return nil, err
 	}
-	if err := cmp.Or(k.connect(in, spaces.Net), stdout.Chmod(0o666), stderr.Chmod(0o666)); err != nil { // all its users may open /dev/stdout
+	if err := cmp.Or(k.connectContainerNetwork(in, spaces.Net), stdout.Chmod(0o666), stderr.Chmod(0o666)); err != nil { // every user of the container must be able to open /dev/stdout
 		return nil, err
 	}
 	group, version1 := in.group.Dirs()
@@ -128,7 +128,7 @@ func (k *keeper) startContainer(in *instance, launch oci.Launch) (<-chan syscall
 	if err := in.group.Admit(pid, nil); err != nil {
 		return nil, err
 	}
-	if err := k.giveContainerNames(in); err != nil {
+	if err := k.writeContainerHostsFile(in); err != nil {
 		in.out.say("cannot update %s, so the names of other services may not resolve: %v", hosts.Path, err)
 	}
 	if err := in.copyOwnersResolver(); err != nil {
@@ -142,23 +142,23 @@ func (k *keeper) startContainer(in *instance, launch oci.Launch) (<-chan syscall
 	return exit, err
 }
 
-func (k *keeper) giveContainerNames(in *instance) error {
+func (k *keeper) writeContainerHostsFile(in *instance) error {
 	var ns unix.Stat_t
-	if err := unix.Stat(procPath(in.pid, "ns/mnt"), &ns); err != nil || !k.givesNames(in.spec) {
+	if err := unix.Stat(procPath(in.pid, "ns/mnt"), &ns); err != nil || !k.needsHostsFile(in.spec) {
 		return err
 	}
 	in.spec.Namespace = confine.Namespace(ns.Ino)
-	give, err := k.firstNames(in.spec)
+	give, err := k.prepareHostsFile(in.spec)
 	return errors.Join(err, in.spec.Namespace.Run([]int{in.pid}, give))
 }
 
-// removeContainer frees what a start has beside its processes, if it runs an image.
+// removeContainer releases the network, user id range and runtime bundle of a start that runs an image.
 func (k *keeper) removeContainer(in *instance) {
 	if in.spec.Root == nil || in.group == nil || !in.group.HoldsFamily() {
 		return
 	}
 	if in.spec.IDBase != 0 {
-		k.disconnect(in)
+		k.disconnectContainerNetwork(in)
 		k.ranges.Release(in.spec.IDBase)
 	}
 	group, _ := in.group.Dirs()

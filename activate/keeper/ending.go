@@ -138,7 +138,7 @@ func (e *ending) next() time.Duration {
 // mainEnded records how the main process ended. left says that it ended unasked and left other processes running.
 func (k *keeper) mainEnded(in *instance, ws syscall.WaitStatus, left bool) {
 	e := &Exit{Code: ws.ExitStatus(), At: time.Now().UTC(), After: time.Since(in.started), Left: left}
-	kill := k.noticeKills(in)
+	kill := k.recordOOMKills(in)
 	if ws.Signaled() {
 		e.Code, e.Signal = -1, ws.Signal()
 	}

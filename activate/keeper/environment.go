@@ -2,14 +2,14 @@ package keeper
 
 import "context"
 
-// Environment is what a program was started with. /proc does not tell: a server overwrites its variables when it sets its
-// title, and changes its directory.
+// Environment holds the variables and working directory that a program was started with. /proc is unreliable for both: a server overwrites its
+// variables when it sets its process title, and changes its directory.
 type Environment struct {
 	Variables []string `json:"variables"` // NAME=value; they may contain secrets
 	Dir       string   `json:"dir"`
 }
 
-// Environment returns that of a start. An older keeper returns ErrUnknownOp.
+// Environment returns the environment that the program with this start id got. An older keeper returns ErrUnknownOp.
 func (c *Client) Environment(ctx context.Context, id string) (*Environment, error) {
 	r, err := c.call(ctx, request{Op: opEnvironment, ID: id})
 	return r.Environment, err
@@ -23,7 +23,7 @@ func (k *keeper) environment(id string) (*Environment, error) {
 	return &Environment{Variables: k.withMark(id, in.spec.Env), Dir: in.spec.Dir}, nil
 }
 
-// withMark returns env behind the variable by which the keeper finds the processes of a start.
+// withMark prepends to env the variable by which the keeper recognises the processes of a start.
 func (k *keeper) withMark(id string, env []string) []string {
 	return append([]string{markName + "=" + k.home.mark + ":" + id}, env...)
 }

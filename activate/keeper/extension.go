@@ -7,15 +7,14 @@ import (
 	"time"
 )
 
-// Extension lets the leased starts of one service outlast the node's Lease.
+// Extension lets the processes of one exclusive service keep running after the node's Lease has expired.
 //
-// If the machine was paused beyond the time for their stop, they are frozen instead. They resume with the next Lease,
-// unless they are revoked before.
+// If the machine was paused beyond the time for their stop, they are frozen instead. They resume with the next Lease, unless they are revoked before.
 type Extension struct {
 	Stop      time.Duration `json:"stop_ns,omitempty"` // delays the stop signal
 	Kill      time.Duration `json:"kill_ns,omitempty"` // delays KILL
 	Unlimited bool          `json:"unlimited,omitempty"`
-	// Revoked ends the starts now: frozen ones by KILL, the others in order.
+	// Revoked stops the processes now: frozen ones with SIGKILL, the others gracefully.
 	Revoked bool `json:"revoked,omitempty"`
 }
 
@@ -36,7 +35,7 @@ func (all Extensions) check() error {
 	return nil
 }
 
-// Extend replaces all extensions, and returns Until of the present Lease; 0 = none. An older keeper returns ErrUnknownOp.
+// Extend replaces all lease extensions, and returns when the current Lease ends, or 0 without one. An older keeper returns ErrUnknownOp.
 func (c *Client) Extend(ctx context.Context, all Extensions) (until time.Duration, err error) {
 	rep, err := c.call(ctx, request{Op: opExtend, Extensions: all})
 	return rep.LeasedUntil, err

@@ -24,8 +24,8 @@ type gateways struct {
 	entries *net.UnixListener // nil before the first container or proxy
 }
 
-// connect gives a network to a container whose program does not run yet.
-func (k *keeper) connect(in *instance, namespace *os.File) error {
+// connectContainerNetwork gives a network to a container whose program does not run yet.
+func (k *keeper) connectContainerNetwork(in *instance, namespace *os.File) error {
 	s, options := in.spec, in.spec.Launch.Container
 	if options.HostNetwork { // the hooks treat it like a process
 		return nil
@@ -39,7 +39,7 @@ func (k *keeper) connect(in *instance, namespace *os.File) error {
 	}
 	g, err := k.gateways.Open(gateway.Owner{Start: s.ID, Instance: s.Instance, System: s.System, Name: state.FullName(s.System, s.Service), Host: s.Host,
 		HostGateway: s.usesHostGateway()}, namespace)
-	k.publish(s)
+	k.publishContainer(s)
 	if err == nil && (options.HasNeighbours || options.Privileged || strings.Contains(options.Devices, rights.TunDevice)) {
 		return g.RouteServicesDirectly()
 	}
@@ -60,16 +60,16 @@ func (k *keeper) logFor(start, line string) {
 	}
 }
 
-// publish lets addresses and the proxy reach a start, if it has a gateway.
-func (k *keeper) publish(s Spec) {
+// publishContainer lets the service's addresses and the proxy reach a container, if it has its own network.
+func (k *keeper) publishContainer(s Spec) {
 	if g := k.gateways.Of(s.ID); g != nil {
 		k.addresses.AddContainer(s.ID, g, s.Own)
-		k.openEntries()
+		k.openProxyDialSocket()
 	}
 }
 
-func (k *keeper) openEntries() {
-	if err := k.gateways.listen(handoff.Dir(k.home.dir), handoff.Keeper{Dial: k.dialEntry, Sender: k.sender}); err != nil {
+func (k *keeper) openProxyDialSocket() {
+	if err := k.gateways.listen(handoff.Dir(k.home.dir), handoff.Keeper{Dial: k.dialForProxy, Sender: k.sender}); err != nil {
 		k.log.Warn("cannot open a socket for the proxy process, so the proxy cannot forward requests to a specific instance or to a container port that is not declared", "error", err)
 	}
 }
@@ -81,7 +81,7 @@ func (k *keeper) sender(c routing.Connection) routing.Sender {
 	return k.network.hooks.Sender(c)
 }
 
-func (k *keeper) dialEntry(e handoff.Entry) (net.Conn, error) {
+func (k *keeper) dialForProxy(e handoff.Entry) (net.Conn, error) {
 	switch {
 	case e.Probe && k.addresses.Holds(e.Address):
 		return nil, handoff.ErrHolds
@@ -93,7 +93,7 @@ func (k *keeper) dialEntry(e handoff.Entry) (net.Conn, error) {
 	return k.gateways.Enter(context.Background(), e)
 }
 
-func (k *keeper) disconnect(in *instance) {
+func (k *keeper) disconnectContainerNetwork(in *instance) {
 	k.addresses.RemoveContainer(in.spec.ID)
 	k.gateways.Remove(in.spec.ID)
 	if in.joined != nil {
@@ -108,13 +108,13 @@ func (g *gateways) listen(dir string, answers handoff.Keeper) error {
 	if g.entries != nil {
 		return nil
 	}
-	_ = os.Mkdir(dir, 0o700) // mostly the agent has made it
+	_ = os.Mkdir(dir, 0o700) // usually the agent has created it
 	return underDir(dir, handoff.ContainersName, func(path string) (err error) {
-		_ = os.Remove(path) // an earlier program's
+		_ = os.Remove(path) // a stale socket from the keeper's previous binary
 		if g.entries, err = net.ListenUnix("unixpacket", &net.UnixAddr{Name: path}); err != nil {
 			return err
 		}
-		go serveEntries(g.entries, answers)
+		go serveProxyDials(g.entries, answers)
 		if err := os.Chmod(path, 0o600); err != nil || os.Geteuid() != 0 {
 			return err
 		}
@@ -122,8 +122,8 @@ func (g *gateways) listen(dir string, answers handoff.Keeper) error {
 	})
 }
 
-// closeEntries leaves the socket's file, which may be another keeper's by now.
-func (g *gateways) closeEntries() {
+// closeProxyDialSocket leaves the socket's file, which may be another keeper's by now.
+func (g *gateways) closeProxyDialSocket() {
 	g.mu.Lock()
 	defer g.mu.Unlock()
 	if g.entries != nil {
@@ -132,7 +132,7 @@ func (g *gateways) closeEntries() {
 	}
 }
 
-func serveEntries(l *net.UnixListener, answers handoff.Keeper) {
+func serveProxyDials(l *net.UnixListener, answers handoff.Keeper) {
 	for {
 		switch c, err := l.AcceptUnix(); {
 		case errors.Is(err, net.ErrClosed):
@@ -145,8 +145,8 @@ func serveEntries(l *net.UnixListener, answers handoff.Keeper) {
 	}
 }
 
-// hostsOf returns the hosts file of a start with an image.
-func (k *keeper) hostsOf(s Spec) string {
+// hostsFileText returns the hosts file of a start with an image.
+func (k *keeper) hostsFileText(s Spec) string {
 	if s.Container == nil {
 		return k.hosts.ForImage(s.Names)
 	}

@@ -13,15 +13,15 @@ import (
 	"github.com/isonomia-mesh/isonomia/internal/mirror/syncer"
 )
 
-// wasHeld reports whether the mirror of a start's system has held writes within the last span. No lock may be held.
+// wasHeld reports whether the mirror (replicated disk) of the start's system has blocked writes within span. The caller must hold no lock.
 func (k *keeper) wasHeld(in *instance, span time.Duration) bool {
 	return in.spec.System != "" && time.Since(syncer.LastHeld(k.home.dir, in.spec.System)) <= span
 }
 
-// prefetch has the kernel read what the fork will need of a state. So a held disk delays this start alone, and not the thread
-// that forks. The fork reports the errors.
+// prefetch reads the working directory and the program before the fork, so that a blocked mirror disk delays only this start, and not the shared
+// thread that forks. The fork reports any errors.
 func (k *keeper) prefetch(spec Spec) {
-	if spec.Root != nil { // its paths are not the machine's
+	if spec.Root != nil { // an image's paths do not refer to the machine's files
 		return
 	}
 	_, _ = os.Stat(spec.Dir)
@@ -36,9 +36,9 @@ func (k *keeper) prefetch(spec Spec) {
 		return
 	}
 	if program, err := os.Open(fmt.Sprint("/proc/self/fd/", fd)); err == nil {
-		_, _ = io.CopyN(io.Discard, program, min(st.Size, maxPrefetch))
+		_, _ = io.CopyN(io.Discard, program, min(st.Size, maxPrefetchBytes))
 		program.Close()
 	}
 }
 
-const maxPrefetch = 64 << 20
+const maxPrefetchBytes = 64 << 20

@@ -88,7 +88,7 @@ func (k *keeper) launch(spec Spec, log *logFile) (_ *instance, err error) {
 		stops: make(chan time.Duration, 1), said: make(chan struct{}, 1), gone: make(chan struct{})}
 	defer func() {
 		if err != nil {
-			k.unhook(in)
+			k.removeNetworkRules(in)
 			k.removeContainer(in)
 			in.discard()
 		}
@@ -153,7 +153,7 @@ func (k *keeper) forkInto(in *instance, files []*os.File) (<-chan syscall.WaitSt
 	if in.group.HoldsFamily() {
 		in.family, sys.UseCgroupFD, sys.CgroupFD = group{in.group}, true, int(in.group.FD.Fd())
 	}
-	if err := k.hook(in); err != nil {
+	if err := k.applyNetworkRules(in); err != nil {
 		return nil, err
 	}
 	if spec.Container != nil {
@@ -186,7 +186,7 @@ func (k *keeper) forkInto(in *instance, files []*os.File) (<-chan syscall.WaitSt
 	relative.main = in.pid
 	in.group.Born()
 	if in.pid != 0 {
-		confine.SetScore(in.pid, k.budget.scoreOfNew())
+		confine.SetScore(in.pid, k.budget.oomScoreForNewStart())
 	}
 	var errno syscall.Errno
 	if in.pid == 0 && errors.As(err, &errno) && errors.Unwrap(err) == nil { // a wrapped one is the view's
@@ -201,7 +201,7 @@ func (k *keeper) viewOf(spec Spec, root *os.File) func() (leave func(), err erro
 	switch {
 	case root != nil:
 		return func() (func(), error) { return confine.Enter(root) }
-	case spec.Tmp != "" && k.views, len(spec.Closures) > 0, k.givesNames(spec):
+	case spec.Tmp != "" && k.views, len(spec.Closures) > 0, k.needsHostsFile(spec):
 		return confine.View{Tmp: spec.Tmp, Keep: []string{k.home.dir}, Closures: spec.Closures}.Enter
 	}
 	return nil
@@ -224,13 +224,13 @@ func (in *instance) discard() {
 // within the grace time. When the output has been read to its end, the start is Exited.
 func (k *keeper) mind(in *instance, exit <-chan syscall.WaitStatus) {
 	if in.spec.OwnerStart != "" {
-		go k.endWithOwner(in)
+		go k.stopWithNetworkOwner(in)
 	}
 	var notices sync.WaitGroup
 	if in.notify != nil {
 		notices.Go(func() { readNotify(in.notify, func(n notice, pid int) { k.noticed(in, n, pid) }) })
 	}
-	if err := in.group.OnOutOfMemory(func() { k.noticeKills(in) }); err != nil {
+	if err := in.group.OnOutOfMemory(func() { k.recordOOMKills(in) }); err != nil {
 		k.log.Warn("cannot watch for out-of-memory kills, so they will be noticed about a second late", "id", in.spec.ID, "error", err)
 	}
 	k.outlive(in, exit)
@@ -242,9 +242,9 @@ func (k *keeper) mind(in *instance, exit <-chan syscall.WaitStatus) {
 		_ = os.Remove(in.spec.Notify)
 	}
 	notices.Wait()
-	k.meter.keepLast(in)
+	k.meter.recordFinalMeasurement(in)
 	k.removeContainer(in)
-	k.unhook(in)
+	k.removeNetworkRules(in)
 	in.group.Close()
 	in.out.say("ended %s: %v", in.spec.ID, *in.exit)
 	in.out.finish(drainPatience)

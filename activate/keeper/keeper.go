@@ -66,7 +66,7 @@ func newKeeper(h *home, c *children, g *confine.Tree, l *leaseClock, log *slog.L
 	}
 	k.addresses = address.New(behind{k})
 	k.addresses.Count(g.Root)
-	k.proxy, k.floating = newProxy(h.dir, c, log, k.openEntries), floating.NewSet(log)
+	k.proxy, k.floating = newProxy(h.dir, c, log, k.openProxyDialSocket), floating.NewSet(log)
 	k.openNetwork()
 	k.gateways.Set = gateway.NewSet(k.network.hooks, k.logFor)
 	k.loadAllowance()

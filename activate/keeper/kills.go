@@ -13,19 +13,19 @@ import (
 	"github.com/isonomia-mesh/isonomia/activate/internal/shortage"
 )
 
-// Kill is the end of one or more processes of a start for lack of memory.
+// Kill records that one or more processes of a service were killed for lack of memory.
 type Kill struct {
 	Age       time.Duration `json:"age_ns"`
 	Victim    Consumer      `json:"victim"`
-	Processes int64         `json:"processes,omitempty"` // 0: the keeper has ended all of them for a lasting stall
-	Limit     int64         `json:"limit,omitempty"`     // the victim's own, if that was the cause; 0: the machine was short
-	Largest   Consumer      `json:"largest,omitzero"`    // who was furthest beyond its reservation then
-	New       bool          `json:"new,omitempty"`       // no caller of Kills has got it before
+	Processes int64         `json:"processes,omitempty"` // how many were killed; 0 if the keeper killed all of them to end a lasting stall
+	Limit     int64         `json:"limit,omitempty"`     // the victim's memory limit if that caused the kill; 0 if the machine ran out of memory
+	Largest   Consumer      `json:"largest,omitzero"`    // the consumer that exceeded its reservation most at that time
+	New       bool          `json:"new,omitempty"`       // true until Kills has returned it once
 
 	at time.Time
 }
 
-// Consumer is a start, or without an ID all programs that are no services.
+// Consumer is a user of memory: one start of a service or, if ID is empty, all programs that are not services.
 type Consumer struct {
 	ID      string `json:"id,omitempty"`
 	System  string `json:"system,omitempty"`
@@ -74,7 +74,7 @@ func (c *Client) Kills(ctx context.Context) ([]Kill, error) {
 	return r.Kills, err
 }
 
-const maxKills = 32 // they have to fit a frame
+const maxRecordedKills = 32 // the list must fit into one protocol frame
 
 // killLog has the latest kills, the newest first.
 type killLog struct {
@@ -86,7 +86,7 @@ func (l *killLog) add(k Kill) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	k.New = true
-	l.kills = slices.Insert(l.kills[:min(len(l.kills), maxKills-1)], 0, k)
+	l.kills = slices.Insert(l.kills[:min(len(l.kills), maxRecordedKills-1)], 0, k)
 }
 
 func (l *killLog) hasShortageWithin(span time.Duration) bool {
@@ -106,16 +106,16 @@ func (l *killLog) report() []Kill {
 	return all
 }
 
-// killWatch is what a start knows of its kills.
+// killWatch tracks the OOM kills of one start.
 type killWatch struct {
-	mu      sync.Mutex // comes before the locks of keeper and instance
+	mu      sync.Mutex // taken before the mutexes of keeper and instance
 	counted confine.Kills
 	last    *Kill
 	over    bool // the start's group and log are being closed
 }
 
-// noticeKills records what the kernel has killed since the last call, and returns the start's last kill, or nil.
-func (k *keeper) noticeKills(in *instance) *Kill {
+// recordOOMKills records what the kernel has killed since the last call, and returns the start's last kill, or nil.
+func (k *keeper) recordOOMKills(in *instance) *Kill {
 	w := &in.kills
 	w.mu.Lock()
 	defer w.mu.Unlock()
@@ -146,7 +146,7 @@ func (w *killWatch) end() {
 	w.over = true
 }
 
-func (k *keeper) endForStall(in *instance) {
+func (k *keeper) killForMemoryStall(in *instance) {
 	in.kills.mu.Lock()
 	defer in.kills.mu.Unlock()
 	if !in.kills.over {
@@ -155,9 +155,9 @@ func (k *keeper) endForStall(in *instance) {
 	}
 }
 
-// recordKill also ends the family, unless that lives on without the victim. Called with in.kills.mu held.
+// recordKill records a kill, and kills the start's other processes unless they may outlive the victim. Called with in.kills.mu held.
 func (k *keeper) recordKill(in *instance, kill Kill) {
-	if kill.endsFamily(in.spec) {
+	if kill.killsAllProcesses(in.spec) {
 		in.family.signal(syscall.SIGKILL)
 	}
 	kill.at = time.Now()
@@ -170,11 +170,11 @@ func (k *keeper) recordKill(in *instance, kill Kill) {
 	k.changed(in.spec.ID)
 }
 
-func (k Kill) endsFamily(s Spec) bool { return k.Processes == 0 || !s.limits().KillsOne }
+func (k Kill) killsAllProcesses(s Spec) bool { return k.Processes == 0 || !s.limits().KillsOne }
 
 // explainShortage reconstructs the moment before a kill. The machine was full then, so the victim had what is free now.
 func (k *keeper) explainShortage(victim *instance) Kill {
-	last := k.budget.survey()
+	last := k.budget.lastSurvey()
 	if last.machine.Ceiling == 0 {
 		return Kill{Victim: victim.named(0)}
 	}
@@ -192,7 +192,7 @@ func (k *keeper) explainShortage(victim *instance) Kill {
 	before := victim.consumer()
 	before.Use = had
 	before.Database = before.Database || slices.ContainsFunc(last.services, func(s shortage.Service) bool { return s.ID == before.ID && s.Database })
-	largest := shortage.Largest(slices.Concat(consumers(k.live()), last.services, []shortage.Service{before})) // the culprit may be dead too
+	largest := shortage.Largest(slices.Concat(consumers(k.liveInstances()), last.services, []shortage.Service{before})) // the culprit may be dead too
 	k.mu.Lock()
 	defer k.mu.Unlock()
 	if in := k.instances[largest.ID]; in != nil {
@@ -202,19 +202,19 @@ func (k *keeper) explainShortage(victim *instance) Kill {
 }
 
 const (
-	failsSoon = 2 * time.Second  // a program that gives up because it has lost a process does so at once
-	diesSoon  = 30 * time.Second // a large process takes long to die on a machine that swaps
+	exitAfterKillWindow = 2 * time.Second  // a program that exits because one of its processes was killed does so at once
+	sigkillDeathWindow  = 30 * time.Second // a large process takes long to die on a machine that swaps
 )
 
-// explains reports whether the kill, so long before, is why a start's main process has ended.
+// explains reports whether this kill caused the main process's exit, which happened the given duration later.
 func (k Kill) explains(e Exit, s Spec, after time.Duration) bool {
 	switch {
-	case k.endsFamily(s):
+	case k.killsAllProcesses(s):
 		return true
 	case e.Stopped || e.Code == 0:
 		return false
 	case e.Signal == syscall.SIGKILL || e.Code == 128+int(syscall.SIGKILL):
-		return after < diesSoon
+		return after < sigkillDeathWindow
 	}
-	return after < failsSoon
+	return after < exitAfterKillWindow
 }

@@ -17,12 +17,12 @@ import (
 // neither: after an upgrade all its threads have no_new_privs, and PDEATHSIG ends with a change of user.
 type launcher struct {
 	mu    sync.Mutex // guards what follows; taken before children.mu
-	input *os.File   // nil: it was not needed yet
+	input *os.File   // nil until the launcher is first needed
 	pid   int
 }
 
-// keptLauncher describes the launcher in a will.
-type keptLauncher struct {
+// launcherHandover describes the launcher to the keeper's next binary during an in-place upgrade.
+type launcherHandover struct {
 	Input int `json:"input"`
 	PID   int `json:"pid"`
 }
@@ -32,7 +32,7 @@ func (k *keeper) ensureLauncher() (*os.File, error) {
 	l := &k.launcher
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	if l.runs() {
+	if l.isRunning() {
 		return l.input, nil
 	}
 	null, err := os.OpenFile(os.DevNull, os.O_WRONLY, 0)
@@ -59,8 +59,8 @@ func (k *keeper) ensureLauncher() (*os.File, error) {
 	})
 }
 
-// runs reports whether the input has a reader. Called with mu held.
-func (l *launcher) runs() bool {
+// isRunning reports whether the launcher still reads its input pipe. Called with mu held.
+func (l *launcher) isRunning() bool {
 	if l.input == nil {
 		return false
 	}
@@ -69,7 +69,7 @@ func (l *launcher) runs() bool {
 	return pipe[0].Revents == 0
 }
 
-// launchBeforeUpgrade starts the launcher at the last moment at which it can be free of no_new_privs.
+// launchBeforeUpgrade starts the launcher before an upgrade, after which it would inherit no_new_privs.
 func (k *keeper) launchBeforeUpgrade() {
 	if !k.views || k.groups.Root == "" {
 		return
@@ -84,7 +84,7 @@ func (k *keeper) endLauncher() {
 	l := &k.launcher
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	if !l.runs() {
+	if !l.isRunning() {
 		return
 	}
 	exit := k.children.foster(l.pid)
@@ -95,8 +95,8 @@ func (k *keeper) endLauncher() {
 	}
 }
 
-// bequeath is called while no start is being launched, so it needs no lock.
-func (l *launcher) bequeath(open *inheritance) (kept keptLauncher, err error) {
+// bequeath describes the launcher for the keeper's next binary. It needs no lock, because no process is being launched.
+func (l *launcher) bequeath(open *inheritance) (kept launcherHandover, err error) {
 	if l.input != nil {
 		kept.PID = l.pid
 		kept.Input, err = open.of(l.input)
@@ -104,7 +104,7 @@ func (l *launcher) bequeath(open *inheritance) (kept keptLauncher, err error) {
 	return kept, err
 }
 
-func (l *launcher) inherit(kept keptLauncher) {
+func (l *launcher) inherit(kept launcherHandover) {
 	if kept.Input > 0 {
 		l.input, l.pid = os.NewFile(uintptr(kept.Input), "launcher"), kept.PID
 	}

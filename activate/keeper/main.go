@@ -225,7 +225,7 @@ func attend(h *home, k *keeper, l *net.UnixListener, boot string) error {
 	var budget sync.WaitGroup
 	defer budget.Wait()
 	defer stopFollowing()
-	budget.Go(func() { k.keepBudget(ctx) })
+	budget.Go(func() { k.enforceMemoryBudget(ctx) })
 	go k.followNames(ctx)
 	go k.watchLease() // until run closes the timer
 	go footprint.ReleaseAfterBursts(ctx)
@@ -233,7 +233,7 @@ func attend(h *home, k *keeper, l *net.UnixListener, boot string) error {
 	k.stopAll(func(Spec) time.Duration { return 0 })
 	k.floating.Close()
 	k.proxy.close()
-	k.gateways.closeEntries()
+	k.gateways.closeProxyDialSocket()
 	if !h.replaced() {
 		_ = os.Remove(filepath.Join(handoff.Dir(h.dir), handoff.ContainersName))
 		_ = os.Remove(socketPath(h.dir))

@@ -19,7 +19,7 @@ type Measurement struct {
 	ID      string        `json:"id"`
 	CPU     time.Duration `json:"cpu_ns"`            // since it began
 	Memory  int64         `json:"memory,omitempty"`  // anonymous and shared, in bytes; 0: not known
-	Swapped int64         `json:"swapped,omitempty"` // besides Memory
+	Swapped int64         `json:"swapped,omitempty"` // bytes in swap, not included in Memory
 	IO      int64         `json:"io,omitempty"`      // bytes read from and written to disks
 	Waits   confine.Waits `json:"waits,omitzero"`
 	System  string        `json:"system,omitempty"`
@@ -34,9 +34,9 @@ func (c *Client) Measure(ctx context.Context) ([]Measurement, []address.PortTraf
 }
 
 const (
-	maxEnded = 1024 // last measurements that are kept while no agent asks
-	// rescanAfter is how long a process is remembered as foreign. A service may have got its pid between two measurements.
-	rescanAfter = 10 * time.Minute
+	maxFinalMeasurements = 1024 // final measurements of exited starts that are kept until an agent fetches them
+	// foreignPIDCacheTime is how long a pid is remembered as not belonging to a service. A service may reuse it between two measurements.
+	foreignPIDCacheTime = 10 * time.Minute
 )
 
 // meter is what the keeper remembers between measurements.
@@ -49,12 +49,12 @@ type meter struct {
 	scanned time.Time       // when all processes were read last
 }
 
-// keepLast takes the last measurement of a start, so that one which lives between two measurements counts too.
-func (m *meter) keepLast(in *instance) {
+// recordFinalMeasurement takes the last measurement of a start, so that one which lives between two measurements counts too.
+func (m *meter) recordFinalMeasurement(in *instance) {
 	cpu, ok := in.group.CPUTime()
 	m.endedMu.Lock()
 	defer m.endedMu.Unlock()
-	if ok && len(m.ended) < maxEnded {
+	if ok && len(m.ended) < maxFinalMeasurements {
 		m.ended = append(m.ended, Measurement{ID: in.spec.ID, CPU: cpu, Waits: in.group.Waits(), System: in.spec.System, Service: in.spec.Service})
 	}
 }
@@ -82,10 +82,10 @@ func (s *server) answerMeasure(c *net.UnixConn) error {
 }
 
 func (k *keeper) measure() []Measurement {
-	live := k.live()
+	live := k.liveInstances()
 	all := make([]Measurement, 0, len(live))
-	swaps := k.budget.survey().machine.Services.Swapped > 0
-	families := sync.OnceValue(func() map[string][]proc { return familiesOf(k.meter.descendants(), live, k.home.mark) })
+	swaps := k.budget.lastSurvey().machine.Services.Swapped > 0
+	families := sync.OnceValue(func() map[string][]proc { return groupProcessesByStart(k.meter.descendants(), live, k.home.mark) })
 	for _, in := range live {
 		if in.group.HoldsFamily() {
 			if cpu, ok := in.group.CPUTime(); ok {
@@ -106,8 +106,8 @@ func (k *keeper) measure() []Measurement {
 	return append(all, k.meter.takeEnded()...)
 }
 
-// live returns the starts that may have processes.
-func (k *keeper) live() (live []*instance) {
+// liveInstances returns the starts that may have processes.
+func (k *keeper) liveInstances() (live []*instance) {
 	k.mu.Lock()
 	defer k.mu.Unlock()
 	for _, in := range k.instances {
@@ -118,8 +118,7 @@ func (k *keeper) live() (live []*instance) {
 	return live
 }
 
-// measure adds the rest to a start's processor time. Reading its processes is most of the cost, so that is left out
-// if a control group says that none of them has run.
+// measure completes a measurement whose CPU time is known. It skips the costly reading of /proc if the cgroup shows that no process has run.
 func (in *instance) measure(cpu time.Duration, pids func() []int) Measurement {
 	memory, counted := in.group.Memory()
 	last := in.last.Load()
@@ -130,7 +129,7 @@ func (in *instance) measure(cpu time.Duration, pids func() []int) Measurement {
 			last.IO += procfile.DiskBytes(procPath(pid, ""))
 		}
 		if !counted {
-			last.Memory = resident(members)
+			last.Memory = estimateResidentMemory(members)
 		}
 		in.last.Store(last)
 	}
@@ -141,8 +140,8 @@ func (in *instance) measure(cpu time.Duration, pids func() []int) Measurement {
 	return m
 }
 
-// resident estimates the memory of processes. They are taken to have all shared memory in common, and no other.
-func resident(pids []int) int64 {
+// estimateResidentMemory estimates the total memory of processes, assuming that they all map the same shared memory, and share nothing else.
+func estimateResidentMemory(pids []int) int64 {
 	var buf [4096]byte
 	var own, shared int64
 	for _, pid := range pids {
@@ -158,7 +157,7 @@ func resident(pids []int) int64 {
 func (m *meter) descendants() map[int]proc {
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	if time.Since(m.scanned) > rescanAfter {
+	if time.Since(m.scanned) > foreignPIDCacheTime {
 		m.foreign, m.scanned = nil, time.Now()
 	}
 	foreign := make(map[string]bool, len(m.foreign))
@@ -170,7 +169,7 @@ func (m *meter) descendants() map[int]proc {
 	for pid, p := range all {
 		if descends(all, p, self) {
 			below[pid] = p
-		} else if p.parent <= 2 || foreign[strconv.Itoa(p.parent)] { // else an ancestor may just have ended
+		} else if p.parent <= 2 || foreign[strconv.Itoa(p.parent)] { // otherwise an ancestor may just have exited, so the answer is not cached
 			foreign[strconv.Itoa(pid)] = true
 		}
 	}
@@ -178,14 +177,14 @@ func (m *meter) descendants() map[int]proc {
 	return below
 }
 
-// familiesOf sorts processes by the id of their start, as kin does for one start.
-func familiesOf(all map[int]proc, starts []*instance, mark string) map[string][]proc {
+// groupProcessesByStart groups processes by the id of the start that they belong to, as kin does for a single start.
+func groupProcessesByStart(all map[int]proc, starts []*instance, mark string) map[string][]proc {
 	byMain, families := map[int]string{}, map[string][]proc{}
 	for _, in := range starts {
 		byMain[in.pid] = in.spec.ID
 	}
 	for _, p := range all {
-		for up, ok := p, true; ok; up, ok = all[up.parent] { // it ends at the keeper
+		for up, ok := p, true; ok; up, ok = all[up.parent] { // the chain of parents ends at the keeper
 			id, found := byMain[up.session]
 			if !found {
 				id, found = marked(up.pid, mark)

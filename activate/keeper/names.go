@@ -12,11 +12,13 @@ import (
 
 // The keeper gives each start the hosts file of its system, and keeps that up to date: see internal/net/hosts/DESIGN.md.
 
-func (k *keeper) givesNames(spec Spec) bool { return k.views && spec.Names != "" && spec.User != nil }
+func (k *keeper) needsHostsFile(spec Spec) bool {
+	return k.views && spec.Names != "" && spec.User != nil
+}
 
-// withNames adds the names to a start's view. A start that cannot get them runs without: it may need none.
+// withNames extends a start's mount setup with the hosts file of service names. If that fails, the start runs anyway, as it may need none.
 func (k *keeper) withNames(in *instance, view func() (leave func(), err error)) func() (leave func(), err error) {
-	if !k.givesNames(in.spec) {
+	if !k.needsHostsFile(in.spec) {
 		return view
 	}
 	complain := func(err error) {
@@ -24,7 +26,7 @@ func (k *keeper) withNames(in *instance, view func() (leave func(), err error)) 
 			in.out.say("cannot update %s, so the names of other services may not resolve: %v", hosts.Path, err)
 		}
 	}
-	give, err := k.firstNames(in.spec)
+	give, err := k.prepareHostsFile(in.spec)
 	complain(err)
 	return func() (func(), error) {
 		leave, err := view()
@@ -36,19 +38,19 @@ func (k *keeper) withNames(in *instance, view func() (leave func(), err error)) 
 	}
 }
 
-// firstNames returns what gives a start its names from inside its view.
-func (k *keeper) firstNames(spec Spec) (give func() error, err error) {
+// prepareHostsFile returns a function that installs the start's hosts file. It must be called inside the start's mount namespace.
+func (k *keeper) prepareHostsFile(spec Spec) (give func() error, err error) {
 	if spec.Root == nil {
 		links, err := k.hosts.Links(spec.Names)
 		return func() error { return mountLinks(spec, links) }, err
 	}
-	text := k.hostsOf(spec.forNames())
+	text := k.hostsFileText(spec.forNames())
 	give = func() error { return confine.Edit(hosts.Path, func(string) string { return text }) }
-	return give, os.WriteFile(givenHosts(spec), []byte(text), 0o600)
+	return give, os.WriteFile(lastHostsFilePath(spec), []byte(text), 0o600)
 }
 
-// givenHosts is the path of the text that an image was given last. What differs from it is the program's work.
-func givenHosts(spec Spec) string { return filepath.Join(spec.Root.Work, "hosts") }
+// lastHostsFilePath is the path of a copy of the hosts file that an image last got. Any difference from it is the program's own edit.
+func lastHostsFilePath(spec Spec) string { return filepath.Join(spec.Root.Work, "hosts") }
 
 func mountLinks(spec Spec, links map[string]string) (err error) {
 	for at, link := range links {
@@ -57,7 +59,7 @@ func mountLinks(spec Spec, links map[string]string) (err error) {
 	return err
 }
 
-// followNames passes changes on to the running starts, until ctx ends.
+// followNames updates the hosts files of running services whenever the names change, until ctx ends.
 func (k *keeper) followNames(ctx context.Context) {
 	if !k.views {
 		return
@@ -67,10 +69,10 @@ func (k *keeper) followNames(ctx context.Context) {
 		ok := true
 		for _, s := range k.list("") {
 			in, err := k.find(s.ID) // waits for a launch, which may have read the old names
-			if err != nil || s.State == Exited || !k.givesNames(in.spec) {
+			if err != nil || s.State == Exited || !k.needsHostsFile(in.spec) {
 				continue
 			}
-			if err := k.updateNames(in, machineChanged); err != nil {
+			if err := k.updateHostsFile(in, machineChanged); err != nil {
 				if ok = false; wasOK {
 					k.log.Warn("cannot update the names of services in an instance's hosts file", "id", s.ID, "error", err)
 				}
@@ -81,7 +83,7 @@ func (k *keeper) followNames(ctx context.Context) {
 	})
 }
 
-func (k *keeper) updateNames(in *instance, machineChanged bool) error {
+func (k *keeper) updateHostsFile(in *instance, machineChanged bool) error {
 	spec := in.spec
 	if spec.Root == nil {
 		links, err := k.hosts.Links(spec.Names)
@@ -90,8 +92,8 @@ func (k *keeper) updateNames(in *instance, machineChanged bool) error {
 		}
 		return err
 	}
-	base, _ := os.ReadFile(givenHosts(spec)) // without it, lines are only added
-	next := k.hostsOf(spec.forNames())
+	base, _ := os.ReadFile(lastHostsFilePath(spec)) // if the copy is missing, the merge only adds lines
+	next := k.hostsFileText(spec.forNames())
 	if next == string(base) {
 		return nil
 	}
@@ -99,7 +101,7 @@ func (k *keeper) updateNames(in *instance, machineChanged bool) error {
 	if err := spec.Namespace.Run(in.processes(), func() error { return confine.Edit(hosts.Path, merge) }); err != nil {
 		return err
 	}
-	return os.WriteFile(givenHosts(spec), []byte(next), 0o600)
+	return os.WriteFile(lastHostsFilePath(spec), []byte(next), 0o600)
 }
 
 // processes returns the main process, and the others if a control group lists them.

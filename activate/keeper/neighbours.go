@@ -14,16 +14,16 @@ import (
 
 // A neighbour is a container that runs in the user and network namespaces of another, the owner. It ends when the owner ends.
 
-// joinedNetwork is what a running neighbour knows of its owner.
+// joinedNetwork links a container that shares another's network (a neighbour) to that network's owner.
 type joinedNetwork struct {
 	owner   *instance
 	gateway *gateway.Gateway
 }
 
-// joinOwner is namespacesFor for a neighbour.
+// joinOwner returns the user ids and namespaces for a container that shares the network of another container.
 func (k *keeper) joinOwner(in *instance) (config oci.Config, spaces oci.Namespaces, err error) {
-	owner := k.findOwner(in.spec)
-	if owner == nil || !k.attach(in, owner) {
+	owner := k.findNetworkOwner(in.spec)
+	if owner == nil || !k.attachToNetworkOwner(in, owner) {
 		return config, spaces, fmt.Errorf("the service uses the network of %s, which is not running on this node", in.spec.Launch.Container.NetworkOf)
 	}
 	in.spec.OwnerStart, in.spec.OwnerUID = owner.spec.ID, owner.spec.User.UID
@@ -41,8 +41,8 @@ func (k *keeper) joinOwner(in *instance) (config oci.Config, spaces oci.Namespac
 	return config, spaces, err
 }
 
-// findOwner returns the running container whose network a spec asks for, or nil. An owner is never updated beside its successor.
-func (k *keeper) findOwner(s Spec) *instance {
+// findNetworkOwner returns the running container whose network a spec asks for, or nil. An owner is never updated beside its successor.
+func (k *keeper) findNetworkOwner(s Spec) *instance {
 	k.mu.Lock()
 	defer k.mu.Unlock()
 	for _, in := range k.instances {
@@ -54,8 +54,8 @@ func (k *keeper) findOwner(s Spec) *instance {
 	return nil
 }
 
-// attach makes a neighbour known to its owner's gateway, and reports whether there still is one.
-func (k *keeper) attach(in, owner *instance) bool {
+// attachToNetworkOwner makes a neighbour known to its owner's gateway, and reports whether there still is one.
+func (k *keeper) attachToNetworkOwner(in, owner *instance) bool {
 	g := k.gateways.Of(owner.spec.ID)
 	if g == nil {
 		return false
@@ -69,12 +69,12 @@ func (k *keeper) attach(in, owner *instance) bool {
 // reattach is attach for a neighbour that the keeper's previous program has started.
 func (k *keeper) reattach(in *instance) {
 	if owner := (behind{k}).find(in.spec.OwnerStart); owner != nil {
-		k.attach(in, owner)
+		k.attachToNetworkOwner(in, owner)
 	}
 }
 
-// endWithOwner stops a neighbour as soon as its owner begins to end. The agent then starts it in the owner's next network.
-func (k *keeper) endWithOwner(in *instance) {
+// stopWithNetworkOwner stops a neighbour as soon as its owner begins to end. The agent then starts it in the owner's next network.
+func (k *keeper) stopWithNetworkOwner(in *instance) {
 	w := k.watch(in.spec.OwnerStart)
 	defer k.unwatch(w)
 	for {
@@ -91,7 +91,7 @@ func (k *keeper) endWithOwner(in *instance) {
 	}
 }
 
-// copyOwnersResolver gives a neighbour the name servers that its owner has chosen, so that look-ups take the tunnel too.
+// copyOwnersResolver copies resolv.conf from the network's owner, so that DNS queries also use the owner's VPN tunnel.
 func (in *instance) copyOwnersResolver() error {
 	const file = "/etc/resolv.conf"
 	if in.joined == nil {

@@ -20,8 +20,8 @@ import (
 )
 
 const (
-	maxPart  = maxFrame / 2 // bytes of a table in one request; base64 adds a third
-	maxTable = 32 << 20
+	maxTablePartBytes = maxFrame / 2 // bytes of a table in one request; base64 adds a third
+	maxTableBytes     = 32 << 20
 )
 
 // tablePart is a piece of the JSON of a sockhook.Table.
@@ -47,8 +47,8 @@ func (c *Client) SetNetwork(ctx context.Context, table routing.Table, frontPort,
 		t.Virtual = append(t.Virtual, name.Address)
 	}
 	whole, err := json.Marshal(t)
-	for id, at := rand.Text(), 0; err == nil && at < len(whole); at += maxPart {
-		end := min(at+maxPart, len(whole))
+	for id, at := rand.Text(), 0; err == nil && at < len(whole); at += maxTablePartBytes {
+		end := min(at+maxTablePartBytes, len(whole))
 		_, err = c.call(ctx, request{Op: opSetNetwork, ID: id, Part: tablePart{Offset: at, Data: whole[at:end], Last: end == len(whole)}})
 	}
 	return err
@@ -76,10 +76,10 @@ func (c *Client) Redirects(ctx context.Context) (bool, error) {
 // TryNetwork returns why a keeper could not redirect connections and close ports. The caller removes the empty control group afterwards.
 func TryNetwork(group *os.File) error { return sockhook.Try(group) }
 
-// network is the keeper's side of names and closed ports.
+// network holds the keeper's BPF hooks, which redirect connections to service names and enforce closed ports.
 type network struct {
 	hooks *sockhook.Hooks
-	works func() bool // the same for as long as the program runs
+	works func() bool // the result is cached for the life of this binary
 
 	mu     sync.Mutex // guards what follows; held while a table is applied
 	upload string     // the id of the table that is arriving
@@ -122,9 +122,9 @@ func (n *network) receive(id string, p tablePart) error {
 	switch {
 	case id != n.upload || p.Offset != len(n.parts):
 		return fmt.Errorf("%w: the transfer of the table of network rules was interrupted", ErrBusy)
-	case p.Offset+len(p.Data) > maxTable:
+	case p.Offset+len(p.Data) > maxTableBytes:
 		n.parts = nil
-		return fmt.Errorf("%w: the table of network rules has more than %d bytes", ErrBadRequest, maxTable)
+		return fmt.Errorf("%w: the table of network rules has more than %d bytes", ErrBadRequest, maxTableBytes)
 	}
 	if n.parts = append(n.parts, p.Data...); !p.Last {
 		return nil
@@ -141,8 +141,8 @@ func (n *network) receive(id string, p tablePart) error {
 	return n.hooks.Set(t)
 }
 
-// hook puts a start under the rules. Where that fails although the node can do it, the start must not run: its ports would be open.
-func (k *keeper) hook(in *instance) (err error) {
+// applyNetworkRules applies the BPF rules to a start. If that fails on a node that supports them, the start must not run: its ports would be open.
+func (k *keeper) applyNetworkRules(in *instance) (err error) {
 	if !in.group.HoldsFamily() || !k.network.works() {
 		return nil
 	}
@@ -155,7 +155,7 @@ func (k *keeper) hook(in *instance) (err error) {
 	return nil
 }
 
-func (k *keeper) unhook(in *instance) {
+func (k *keeper) removeNetworkRules(in *instance) {
 	if err := k.network.hooks.Remove(in.hooked); err != nil {
 		k.log.Warn("cannot remove the rules that close the ports of an instance that has exited", "id", in.spec.ID, "error", err)
 	}

@@ -45,7 +45,7 @@ func TestLargeTableSurvivesSuccession(t *testing.T) {
 func TestTablesThatAreRefused(t *testing.T) {
 	t.Parallel()
 	n := network{works: func() bool { return false }}
-	for _, text := range []string{`{`, `{"front_port":65536}`, `{"closed":[{}]}`, `{"redirects":[{}]}`, `{"virtual":[""]}`, string(make([]byte, maxTable+1))} {
+	for _, text := range []string{`{`, `{"front_port":65536}`, `{"closed":[{}]}`, `{"redirects":[{}]}`, `{"virtual":[""]}`, string(make([]byte, maxTableBytes+1))} {
 		if err := n.receive("a", tablePart{Data: []byte(text), Last: true}); !errors.Is(err, ErrBadRequest) {
 			t.Errorf("%.30q: %v", text, err)
 		}

@@ -186,7 +186,7 @@ type notices struct {
 	barrier                               string      // the last one that was seen
 	seen                                  chan struct{}
 	delegate                              Delegate
-	terms                                 notifyTerms
+	terms                                 notifySettings
 	startUntil                            time.Duration // until, as it was at READY=1: time that was asked for the start does not delay the watchdog afterwards
 }
 
@@ -196,19 +196,19 @@ func (k *keeper) noticed(in *instance, n notice, pid int) {
 		in.reached(n.barrier)
 		return
 	}
-	pid, speaks := in.judge(pid)
-	if speaks == forNobody {
+	pid, speaks := in.classifySender(pid)
+	if speaks == senderIgnored {
 		return
 	}
 	in.mu.Lock()
 	before := in.notices
 	now := &in.notices
-	if speaks == forService {
+	if speaks == senderService {
 		now.takeFromService(n)
-		k.feed(in, n, 0)
+		k.feedWatchdog(in, n, 0)
 	} else {
 		now.takeFromDelegate(n, pid)
-		k.feed(in, n, pid)
+		k.feedWatchdog(in, n, pid)
 	}
 	if n.hasText {
 		now.text = n.text
@@ -219,7 +219,7 @@ func (k *keeper) noticed(in *instance, n notice, pid int) {
 	if n.more > 0 {
 		now.until = time.Since(in.started) + n.more
 	}
-	if n.main > 0 && (speaks == forService || now.terms.Named == 0) {
+	if n.main > 0 && (speaks == senderService || now.terms.Named == 0) {
 		now.main = n.main
 	}
 	before.terms = now.terms // they are in no status

@@ -2,11 +2,10 @@ package keeper
 
 import "strings"
 
-// OneOffModule begins the ids of the starts that are for one command, beside the instances that serve.
+// OneOffModule is the prefix of the start ids of one-off commands ("isonomia run").
 const OneOffModule = "run"
 
-// forNames returns the spec by which a container's hosts file is written. In a one-off, the service's name must lead to
-// those that serve, and not to itself.
+// forNames returns the spec for writing a container's hosts file. In a one-off container, the service's name must resolve to the serving instances.
 func (s Spec) forNames() Spec {
 	if s.Container != nil && s.isOneOff() {
 		s.Service = s.Container.Hostname

@@ -25,9 +25,9 @@ const (
 	opSetProxy = "set_proxy"
 	opProxy    = "proxy"
 
-	proxyFirstPause = 20 * time.Millisecond
-	proxyMostPause  = 5 * time.Second
-	proxySteady     = time.Minute // without a crash, after which earlier ones are forgotten
+	proxyMinRestartDelay = 20 * time.Millisecond
+	proxyMaxRestartDelay = 5 * time.Second
+	proxyStableAfter     = time.Minute // earlier crashes are forgotten after this long without one
 )
 
 // ProxyStatus is what the keeper knows about the node's proxy.
@@ -55,18 +55,18 @@ func (c *Client) Proxy(ctx context.Context) (ProxyStatus, error) {
 
 // proxy holds the sockets of the node's proxy, and runs it on demand: see node/internal/net/proxy.
 type proxy struct {
-	prepare  func() // called before each start
-	dir      string
-	children *children
-	log      *slog.Logger
-	minders  sync.WaitGroup
+	prepare     func() // called before each start
+	dir         string
+	children    *children
+	log         *slog.Logger
+	supervisors sync.WaitGroup
 
 	mu        sync.Mutex // guards what follows; taken before children.mu
 	sockets   map[string]heldSocket
 	failed    map[string]string
-	processes map[int]string // the name of the control socket by pid, also of those that drain
-	pid       int            // of the one that has the sockets
-	channel   *net.UnixConn  // to that one
+	processes map[int]string // control socket names by pid, including proxies that are draining
+	pid       int            // the proxy process that currently serves the sockets
+	channel   *net.UnixConn  // connection to that process
 	watch     *os.File       // readable when a client waits; nil while a proxy runs
 	pause     wait.Backoff
 	notBefore time.Time
@@ -77,7 +77,7 @@ type proxy struct {
 
 func newProxy(dir string, c *children, log *slog.Logger, prepare func()) *proxy {
 	return &proxy{prepare: prepare, dir: dir, children: c, log: log, sockets: map[string]heldSocket{}, processes: map[int]string{},
-		pause: wait.Backoff{First: proxyFirstPause, Most: proxyMostPause}}
+		pause: wait.Backoff{First: proxyMinRestartDelay, Most: proxyMaxRestartDelay}}
 }
 
 func (p *proxy) set(wanted map[string]ProxySocket) {
@@ -89,7 +89,7 @@ func (p *proxy) set(wanted map[string]ProxySocket) {
 	for name, have := range p.sockets {
 		if wanted[name] != have.Spec {
 			delete(p.sockets, name)
-			p.hand(name)
+			p.sendSocket(name)
 			if have.Spec.TCP { // a service may want the port before the proxy has closed its copy
 				_ = unix.Shutdown(have.FDs[0], unix.SHUT_RD)
 			}
@@ -107,16 +107,16 @@ func (p *proxy) set(wanted map[string]ProxySocket) {
 			continue
 		}
 		p.sockets[name] = s
-		p.hand(name)
+		p.sendSocket(name)
 	}
 	if len(p.sockets) == 0 {
-		p.dismiss()
+		p.drain()
 	}
 	p.awaitClient()
 }
 
-// hand gives a socket to the running proxy, or takes it back. Called with mu held.
-func (p *proxy) hand(name string) {
+// sendSocket gives a socket to the running proxy, or takes it back. Called with mu held.
+func (p *proxy) sendSocket(name string) {
 	if p.channel == nil {
 		return
 	}
@@ -126,8 +126,8 @@ func (p *proxy) hand(name string) {
 	}
 }
 
-// dismiss has the running proxy drain. Called with mu held.
-func (p *proxy) dismiss() {
+// drain has the running proxy drain. Called with mu held.
+func (p *proxy) drain() {
 	if p.channel != nil {
 		_ = p.channel.Close()
 	}
@@ -156,7 +156,7 @@ func (p *proxy) awaitClient() {
 			return
 		}
 		if err := p.start(); err != nil {
-			p.crashed(err.Error())
+			p.recordCrash(err.Error())
 		}
 		p.awaitClient()
 	})
@@ -178,14 +178,14 @@ func (p *proxy) start() error {
 		return errors.Join(err, ours.Close())
 	}
 	p.pid, p.channel = pid, ours
-	p.mind(pid, name, exit)
+	p.superviseProcess(pid, name, exit)
 	for name := range p.sockets {
-		p.hand(name)
+		p.sendSocket(name)
 	}
 	return nil
 }
 
-// fork needs no room on the disk: without a log or a control socket the proxy still serves.
+// fork starts the proxy process. It works on a full disk, because the proxy serves without a log or a control socket.
 func (p *proxy) fork(channel *os.File, controlName string) (int, <-chan syscall.WaitStatus, error) {
 	null, err := os.OpenFile(os.DevNull, os.O_RDWR, 0)
 	if err != nil {
@@ -223,18 +223,18 @@ func listenForControl(dir, name string) (f *os.File, err error) {
 
 func (p *proxy) removeControl(name string) { _ = os.Remove(filepath.Join(handoff.Dir(p.dir), name)) }
 
-// mind notes a process until it ends. Called with mu held.
-func (p *proxy) mind(pid int, control string, exit <-chan syscall.WaitStatus) {
+// superviseProcess tracks a proxy process until it exits, and kills it if it hangs. Called with mu held.
+func (p *proxy) superviseProcess(pid int, control string, exit <-chan syscall.WaitStatus) {
 	p.processes[pid] = control
 	began := time.Now()
 	running, ended := context.WithCancel(context.Background())
-	p.minders.Go(func() {
-		if awaitHang(running, handoff.Dir(p.dir), control, proxyPatience) {
+	p.supervisors.Go(func() {
+		if awaitHang(running, handoff.Dir(p.dir), control, proxyProbeTimeout) {
 			p.log.Warn("killing a proxy that does not answer", "pid", pid)
 			p.children.signal(pid, syscall.SIGKILL)
 		}
 	})
-	p.minders.Go(func() {
+	p.supervisors.Go(func() {
 		ws := <-exit
 		ended()
 		p.mu.Lock()
@@ -242,16 +242,16 @@ func (p *proxy) mind(pid int, control string, exit <-chan syscall.WaitStatus) {
 		p.removeControl(control)
 		delete(p.processes, pid)
 		if pid == p.pid {
-			p.dismiss()
-			p.crashed(activate.Exit{Code: ws.ExitStatus(), Signal: max(0, int(ws.Signal())), After: time.Since(began)}.String())
+			p.drain()
+			p.recordCrash(activate.Exit{Code: ws.ExitStatus(), Signal: max(0, int(ws.Signal())), After: time.Since(began)}.String())
 			p.awaitClient()
 		}
 	})
 }
 
-// crashed delays the next start. Called with mu held.
-func (p *proxy) crashed(how string) {
-	if time.Since(p.notBefore) > proxySteady {
+// recordCrash counts a crash, and delays the next start. Called with mu held.
+func (p *proxy) recordCrash(how string) {
+	if time.Since(p.notBefore) > proxyStableAfter {
 		p.crashes = 0
 		p.pause.Reset()
 		p.log.Warn("the proxy process has failed, and will be restarted when the next client connects", "how", how)
@@ -267,14 +267,14 @@ func (p *proxy) status() ProxyStatus {
 	for name, s := range p.sockets {
 		st.Listening[name] = s.Address
 	}
-	if time.Since(p.notBefore) <= proxySteady {
+	if time.Since(p.notBefore) <= proxyStableAfter {
 		st.Crashes, st.LastCrash = p.crashes, p.lastCrash
 	}
 	return st
 }
 
-// proxyFarewell is how long the proxy may finish requests when the keeper ends. The node's own services have stopped by then.
-const proxyFarewell = time.Second
+// proxyShutdownGrace is how long the proxy may finish requests when the keeper ends. The node's own services have stopped by then.
+const proxyShutdownGrace = time.Second
 
 func (p *proxy) close() {
 	p.set(nil)
@@ -282,27 +282,27 @@ func (p *proxy) close() {
 	p.closed = true
 	pids := slices.Collect(maps.Keys(p.processes))
 	p.mu.Unlock()
-	kill := time.AfterFunc(proxyFarewell, func() {
+	kill := time.AfterFunc(proxyShutdownGrace, func() {
 		for _, pid := range pids {
 			p.children.signal(pid, syscall.SIGKILL)
 		}
 	})
 	defer kill.Stop()
 	ended := make(chan struct{})
-	go func() { p.minders.Wait(); close(ended) }()
+	go func() { p.supervisors.Wait(); close(ended) }()
 	wait.For(context.Background(), killPatience, ended)
 }
 
-// keptProxy is the proxy's part of a will. The channel is not in it: exec closes it, so the proxy of the old program drains, and
-// the next client starts that of the new one.
-type keptProxy struct {
+// proxyHandover describes the proxy to the keeper's next binary during an upgrade. It omits the channel: exec closes that, so the old proxy drains,
+// and the next client starts a proxy from the new binary.
+type proxyHandover struct {
 	Sockets   map[string]heldSocket `json:"sockets,omitempty"`
 	Processes map[int]string        `json:"processes,omitempty"`
 }
 
-// bequeath is called with mu and children.mu held.
-func (p *proxy) bequeath(open *inheritance) (kept keptProxy, err error) {
-	kept = keptProxy{Sockets: map[string]heldSocket{}, Processes: maps.Clone(p.processes)}
+// bequeath describes the proxy for the keeper's next binary. Called with mu and children.mu held.
+func (p *proxy) bequeath(open *inheritance) (kept proxyHandover, err error) {
+	kept = proxyHandover{Sockets: map[string]heldSocket{}, Processes: maps.Clone(p.processes)}
 	maps.DeleteFunc(kept.Processes, func(pid int, _ string) bool { return p.children.live[pid] == nil })
 	for name, s := range p.sockets {
 		s.FDs = slices.Clone(s.FDs)
@@ -316,7 +316,7 @@ func (p *proxy) bequeath(open *inheritance) (kept keptProxy, err error) {
 	return kept, nil
 }
 
-func (kept keptProxy) closeOnExec() {
+func (kept proxyHandover) closeOnExec() {
 	for _, s := range kept.Sockets {
 		for _, fd := range s.FDs {
 			unix.CloseOnExec(fd)
@@ -331,7 +331,7 @@ func (p *proxy) inherit(w *will) {
 	if w != nil {
 		maps.Copy(p.sockets, w.Proxy.Sockets)
 		for pid, control := range w.Proxy.Processes {
-			p.mind(pid, control, p.children.adopt(pid))
+			p.superviseProcess(pid, control, p.children.adopt(pid))
 		}
 	}
 	for _, name := range handoff.Controls(p.dir) {

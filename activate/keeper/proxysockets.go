@@ -14,7 +14,7 @@ import (
 
 // ProxySocket is an address at which the keeper listens for the proxy.
 type ProxySocket struct {
-	Host string `json:"host,omitempty"` // "": all addresses
+	Host string `json:"host,omitempty"` // empty means all addresses
 	Port int    `json:"port,omitempty"` // 0: any free one, the same for TCP and UDP
 	TCP  bool   `json:"tcp,omitempty"`
 	UDP  bool   `json:"udp,omitempty"`
@@ -22,7 +22,7 @@ type ProxySocket struct {
 	Loopback bool `json:"loopback,omitempty"`
 }
 
-// heldSocket has bare descriptors: with Go's own, each of the proxy's clients would wake the keeper.
+// heldSocket holds raw file descriptors, because with Go's poller every client of the proxy would wake the keeper.
 type heldSocket struct {
 	Spec    ProxySocket `json:"spec"`
 	Address string      `json:"address"`
@@ -57,7 +57,7 @@ func control(raw syscall.RawConn, f func(fd int) error) (failed error) {
 }
 
 func (s ProxySocket) open() (heldSocket, error) {
-	const attempts = 10 // at a number that is free for both protocols
+	const attempts = 10 // tries to find a port that is free for both TCP and UDP
 	for attempt := 1; ; attempt++ {
 		h := heldSocket{Spec: s, Address: net.JoinHostPort(s.Host, strconv.Itoa(s.Port))}
 		err := h.listen()
@@ -75,7 +75,7 @@ const datagramBuffer = 7 << 20
 
 func (h *heldSocket) listen() error {
 	var how net.ListenConfig
-	how.SetMultipathTCP(false) // the kernel leads no connections to such sockets
+	how.SetMultipathTCP(false) // the kernel cannot redirect connections to Multipath TCP sockets
 	tcp, udp := "tcp", "udp"
 	if h.Spec.Loopback {
 		tcp, udp = "tcp4", "udp4"

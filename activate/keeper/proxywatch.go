@@ -12,18 +12,18 @@ import (
 )
 
 const (
-	proxyPatience = 5 * time.Second // for an answer, and between an answer and the next question
-	proxyMisses   = 4               // in a row; a paused machine costs one
+	proxyProbeTimeout    = 5 * time.Second // timeout of a liveness probe, and the interval between probes
+	maxFailedProxyProbes = 4               // consecutive failed probes before a kill; a paused machine causes one
 )
 
 // awaitHang returns true when the proxy at a control socket has stopped answering, and false when ctx ends.
 func awaitHang(ctx context.Context, dir, control string, patience time.Duration) bool {
-	for misses := 0; misses < proxyMisses && ctx.Err() == nil; {
+	for misses := 0; misses < maxFailedProxyProbes && ctx.Err() == nil; {
 		if misses == 0 {
 			wait.For(ctx, patience)
 		}
-		// On a full disk a sound proxy has no socket.
-		err := underDir(dir, control, func(path string) error { return askProxy(ctx, path, patience) })
+		// Only a timeout counts, because on a full disk a healthy proxy has no control socket.
+		err := underDir(dir, control, func(path string) error { return probeProxy(ctx, path, patience) })
 		if misses++; !errors.Is(err, os.ErrDeadlineExceeded) {
 			misses = 0
 		}
@@ -31,8 +31,8 @@ func awaitHang(ctx context.Context, dir, control string, patience time.Duration)
 	return ctx.Err() == nil
 }
 
-// askProxy asks for the counts, because those need the proxy's locks.
-func askProxy(ctx context.Context, path string, patience time.Duration) error {
+// probeProxy requests the proxy's statistics, because computing them takes the proxy's locks and so reveals a deadlock.
+func probeProxy(ctx context.Context, path string, patience time.Duration) error {
 	c, err := new(net.Dialer).DialContext(ctx, "unix", path)
 	if err != nil {
 		return err

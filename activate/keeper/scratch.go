@@ -10,9 +10,9 @@ import (
 	"github.com/isonomia-mesh/isonomia/activate/confine"
 )
 
-// A drill has a keeper of its own, which is killed with all its services.
+// A restore drill runs a separate keeper, which is killed with all its services afterwards.
 
-// ScratchMain is Main for such a keeper. Its memory is part of the budget of the node's keeper.
+// ScratchMain is Main for the keeper of a restore drill. Its memory counts against the budget of the node's keeper.
 func ScratchMain(dir string) error { return run(dir, withCgroups) }
 
 // scratchWeights are a tenth of the usual share of the processor, by the file of a control group that takes them.
@@ -26,7 +26,7 @@ func (c *Client) Yield() {
 	}
 	for _, root := range Groups(c.dir) {
 		for file, weight := range scratchWeights {
-			_ = os.WriteFile(filepath.Join(root, file), []byte(weight), 0) // a group has one of them at most
+			_ = os.WriteFile(filepath.Join(root, file), []byte(weight), 0) // a cgroup has at most one of these files
 		}
 	}
 }
@@ -36,6 +36,6 @@ func RemoveGroups(dir string) { confine.Remove(Groups(dir)) }
 
 // Groups returns the roots of the control groups of the last keeper of dir.
 func Groups(dir string) []string {
-	note, _ := os.ReadFile(cgroupNote(dir)) // without it there are none
+	note, _ := os.ReadFile(cgroupNote(dir)) // a missing file means no groups
 	return strings.FieldsFunc(string(note), func(r rune) bool { return r == '\n' })
 }

@@ -12,16 +12,16 @@ import (
 	"github.com/isonomia-mesh/isonomia/model/state"
 )
 
-// Delegate is a process other than the main one that has reported on its own start: see state.NotifyAuto.
+// Delegate is a process, other than the main one, that has sent sd_notify messages about its own startup. See state.NotifyAuto.
 type Delegate struct {
 	PID   int  `json:"pid,omitempty"`
 	Ready bool `json:"ready,omitempty"`
 }
 
 // IsStarting reports whether the process lives, and has yet to send READY=1.
-func (d Delegate) IsStarting() bool { return d.PID != 0 && !d.Ready && lives(d.PID) }
+func (d Delegate) IsStarting() bool { return d.PID != 0 && !d.Ready && isAlive(d.PID) }
 
-func lives(pid int) bool {
+func isAlive(pid int) bool {
 	p, ok := readProc(strconv.Itoa(pid))
 	return ok && !p.dead
 }
@@ -53,17 +53,17 @@ func receive(fd int, buf []byte) (n, pid int, err error) {
 	return n, pid, nil
 }
 
-// standing is for whom a sender speaks.
-type standing int
+// senderRole says on whose behalf a process may send sd_notify messages.
+type senderRole int
 
 const (
-	forNobody standing = iota
-	forItself
-	forService
+	senderIgnored senderRole = iota
+	senderDelegate
+	senderService
 )
 
-// author returns the process behind a message. systemd-notify speaks for its parent, but can say so only as root.
-func author(pid int) int {
+// effectiveSender returns the process that a message is from. systemd-notify sends for its parent, but can pass the parent's pid only as root.
+func effectiveSender(pid int) int {
 	if name, _ := os.ReadFile(procPath(pid, "comm")); string(name) == "systemd-notify\n" {
 		if p, ok := readProc(strconv.Itoa(pid)); ok {
 			return p.parent
@@ -72,47 +72,47 @@ func author(pid int) int {
 	return pid
 }
 
-// judge returns the author of a message from pid, and its standing.
-func (in *instance) judge(pid int) (int, standing) {
+// classifySender returns the process that a message from pid is attributed to, and that process's role.
+func (in *instance) classifySender(pid int) (int, senderRole) {
 	in.mu.Lock()
 	main, terms, delegate := cmp.Or(in.heir, in.pid), in.notices.terms, in.notices.delegate.PID
 	in.mu.Unlock()
 	access := cmp.Or(terms.Access, in.spec.NotifyAccess)
 	if access != "" && pid != main {
-		pid = author(pid)
+		pid = effectiveSender(pid)
 	}
 	switch {
 	case access == "":
-		return pid, forService
+		return pid, senderService
 	case access == state.NotifyNone || pid == 0:
-		return pid, forNobody
+		return pid, senderIgnored
 	case pid == main || pid == terms.Named:
-		return pid, forService
+		return pid, senderService
 	case access == state.NotifyMain:
-		return pid, forNobody
-	case pid != delegate && !in.family.has(pid) && lives(pid): // of one that is gone, only the socket's mode tells: it had the service's user
-		return pid, forNobody
+		return pid, senderIgnored
+	case pid != delegate && !in.family.has(pid) && isAlive(pid): // a sender that has exited is accepted, because the socket's mode shows that it had the service's user
+		return pid, senderIgnored
 	case access == state.NotifyAll:
-		return pid, forService
+		return pid, senderService
 	}
-	return pid, forItself
+	return pid, senderDelegate
 }
 
-// notifyTerms are what a start has arranged by its messages. They pass to the next keeper.
-type notifyTerms struct {
+// notifySettings are the settings that a service has changed with sd_notify messages. They survive an upgrade of the keeper.
+type notifySettings struct {
 	Access state.NotifyAccess `json:"access,omitempty"` // NOTIFYACCESS
 	Named  int                `json:"named,omitempty"`  // MAINPID, if the service itself has sent it
-	Dog    watchdogTerms      `json:"dog,omitzero"`
+	Dog    watchdogSettings   `json:"dog,omitzero"`
 }
 
-// takeFromService applies what only the service may say.
+// takeFromService applies the parts of an sd_notify message that only the service itself may send.
 func (s *notices) takeFromService(n notice) {
 	s.any, s.ready, s.stopping = true, s.ready || n.ready, s.stopping || n.stopping
 	s.reloading = n.reloading || s.reloading && !n.ready
 	s.terms.Access, s.terms.Named = cmp.Or(n.access, s.terms.Access), cmp.Or(n.main, s.terms.Named)
 }
 
-// takeFromDelegate applies what another process says of itself. With STOPPING=1 it takes that back.
+// takeFromDelegate records the status that a process other than the main one reports about itself. STOPPING=1 withdraws it.
 func (s *notices) takeFromDelegate(n notice, pid int) {
 	switch {
 	case n.stopping:

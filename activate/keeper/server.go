@@ -218,7 +218,7 @@ func (s *server) answer(c *net.UnixConn, req request) error {
 	case opRedirects:
 		return send(c, reply{Redirects: s.k.network.works()})
 	case opSetNetwork:
-		s.k.openEntries() // the ingresses of other nodes ask about connections from here
+		s.k.openProxyDialSocket() // the ingresses of other nodes ask about connections from here
 		if err := s.k.network.receive(req.ID, req.Part); err != nil {
 			return err
 		}

@@ -43,22 +43,22 @@ var ErrBusy = errors.New("the keeper is busy")
 
 // will is what one program leaves to the next. Later versions add fields; a program refuses a version that it does not know.
 type will struct {
-	Version   int           `json:"version"`
-	Boot      string        `json:"boot"`
-	Lock      int           `json:"lock"`   // descriptor, as all ints that follow
-	Socket    int           `json:"socket"` // that clients connect to
-	Base      string        `json:"base,omitempty"`
-	Cgroups   string        `json:"cgroups,omitempty"`
-	Former    string        `json:"former,omitempty"`
-	Lease     Lease         `json:"lease"`
-	Extended  Extensions    `json:"extensions,omitempty"`
-	Starts    []bequest     `json:"starts"`
-	Armed     []Spec        `json:"armed,omitempty"`
-	Addresses address.Kept  `json:"addresses"`
-	Hooks     sockhook.Kept `json:"hooks,omitzero"`
-	Proxy     keptProxy     `json:"proxy"`
-	Gateways  gateway.Kept  `json:"gateways,omitzero"`
-	Launcher  keptLauncher  `json:"launcher,omitzero"`
+	Version   int              `json:"version"`
+	Boot      string           `json:"boot"`
+	Lock      int              `json:"lock"`   // descriptor, as all ints that follow
+	Socket    int              `json:"socket"` // that clients connect to
+	Base      string           `json:"base,omitempty"`
+	Cgroups   string           `json:"cgroups,omitempty"`
+	Former    string           `json:"former,omitempty"`
+	Lease     Lease            `json:"lease"`
+	Extended  Extensions       `json:"extensions,omitempty"`
+	Starts    []bequest        `json:"starts"`
+	Armed     []Spec           `json:"armed,omitempty"`
+	Addresses address.Kept     `json:"addresses"`
+	Hooks     sockhook.Kept    `json:"hooks,omitzero"`
+	Proxy     proxyHandover    `json:"proxy"`
+	Gateways  gateway.Kept     `json:"gateways,omitzero"`
+	Launcher  launcherHandover `json:"launcher,omitzero"`
 }
 
 // bequest describes one start in a will.
@@ -73,7 +73,7 @@ type bequest struct {
 	Notify  int       `json:"notify,omitempty"`
 	Dropped uint64    `json:"dropped,omitempty"`
 
-	Terms notifyTerms `json:"terms,omitzero"`
+	Terms notifySettings `json:"terms,omitzero"`
 }
 
 // Understands reports whether this program can read a will of that version.
@@ -385,7 +385,7 @@ func (k *keeper) inherit(w *will) (*net.UnixListener, string, error) {
 	}
 	slices.SortStableFunc(w.Starts, func(a, b bequest) int { return cmp.Compare(a.Spec.OwnerStart, b.Spec.OwnerStart) }) // owners before their neighbours
 	for _, b := range w.Starts {
-		k.publish(b.Spec)
+		k.publishContainer(b.Spec)
 		if err := k.adopt(b); err != nil {
 			k.log.Error("cannot take over an instance from the previous keeper process", "id", b.Spec.ID, "error", err)
 		}
@@ -447,7 +447,7 @@ func (k *keeper) adopt(b bequest) error {
 		in.family = group{g}
 	}
 	in.kills.counted = g.Kills()
-	failed = errors.Join(failed, k.hook(in))
+	failed = errors.Join(failed, k.applyNetworkRules(in))
 	if b.Spec.IDBase != 0 {
 		_, _ = k.ranges.Take(cmp.Or(b.Spec.OwnerUID, b.Spec.User.UID), b.Spec.IDBase) // no other service has it
 	}
@@ -455,7 +455,7 @@ func (k *keeper) adopt(b bequest) error {
 	_ = in.family.still(false) // the timer that would end a pause is gone
 	if b.Watched {
 		in.mu.Lock()
-		k.watchdog(in)
+		k.resetWatchdog(in)
 		in.mu.Unlock()
 	}
 	exit := k.children.adopt(st.PID)

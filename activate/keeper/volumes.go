@@ -9,7 +9,7 @@ import (
 	"github.com/isonomia-mesh/isonomia/activate/internal/oci"
 )
 
-// mapShared returns the binds of an image that is no container, with the IDs of its shared volumes. The caller closes those.
+// mapShared returns the binds of an image that runs as a process, with user namespaces for its shared volumes. The caller closes those.
 func (c *children) mapShared(binds []confine.Bind, u confine.User) ([]confine.Bind, error) {
 	binds = slices.Clone(binds)
 	for i, b := range binds {
@@ -28,7 +28,7 @@ func (c *children) mapShared(binds []confine.Bind, u confine.User) ([]confine.Bi
 	return binds, nil
 }
 
-// sharedIDs shows root all owners as a container sees them. Any other user takes the place of the volume's owner.
+// sharedIDs returns a shared volume's id mapping. Root sees all owners as a container does; any other user appears as the volume's owner.
 func sharedIDs(owner, user uint32) []syscall.SysProcIDMap {
 	if user == 0 {
 		return []syscall.SysProcIDMap{{ContainerID: oci.DiskBase, Size: oci.IDs}}

@@ -17,53 +17,53 @@ const (
 	maxWatchdog = 366 * 24 * time.Hour // longer is off
 )
 
-// watchdogTerms are what a start has said about its watchdog.
-type watchdogTerms struct {
+// watchdogSettings are what a start has said about its watchdog.
+type watchdogSettings struct {
 	Timeout   time.Duration `json:"timeout_ns,omitempty"` // 0: Spec.Watchdog
 	Triggered bool          `json:"triggered,omitempty"`
-	// Delegate is the process that has fed it last; 0 if the service itself has ever done so. The watchdog ends with that process,
-	// unless Relayed says that each message has another sender, as those of a script have.
+	// Delegate is the process that last pinged the watchdog, or 0 if the service itself ever has. The watchdog ends with that process, unless Relayed
+	// is set: then each message has a different sender, as with a shell script.
 	Delegate int  `json:"delegate,omitempty"`
 	Relayed  bool `json:"relayed,omitempty"`
 }
 
-// feed applies a message to the watchdog. delegate is its sender, or 0 for the service. Called with in.mu held.
-func (k *keeper) feed(in *instance, n notice, delegate int) {
+// feedWatchdog applies a message to the watchdog. delegate is its sender, or 0 for the service. Called with in.mu held.
+func (k *keeper) feedWatchdog(in *instance, n notice, delegate int) {
 	terms := &in.notices.terms.Dog
 	switch {
-	case terms.Triggered: // that is final
+	case terms.Triggered: // a triggered watchdog cannot be reset
 		return
 	case delegate == 0:
 	case n.stopping && delegate == terms.Delegate:
-		in.notices.disarm()
+		in.notices.disarmWatchdog()
 		return
 	case in.notices.dog == nil:
 		n.hung = false
-	case terms.Delegate == 0: // it may help to feed the service's, and no more
+	case terms.Delegate == 0: // another process may only ping the service's watchdog, not configure it
 		n, delegate = notice{ping: n.ping}, 0
 	}
 	if !n.ping && !n.hung && n.timeout == 0 {
 		return
 	}
-	*terms = watchdogTerms{Timeout: cmp.Or(n.timeout, terms.Timeout), Triggered: n.hung, Delegate: delegate,
+	*terms = watchdogSettings{Timeout: cmp.Or(n.timeout, terms.Timeout), Triggered: n.hung, Delegate: delegate,
 		Relayed: terms.Delegate != 0 && terms.Delegate != delegate}
 	in.notices.hung = n.hung
-	k.watchdog(in)
+	k.resetWatchdog(in)
 }
 
-func (s *notices) disarm() {
+func (s *notices) disarmWatchdog() {
 	if s.dog != nil {
 		s.dog.Stop()
 	}
-	s.dog, s.hung, s.terms.Dog = nil, false, watchdogTerms{}
+	s.dog, s.hung, s.terms.Dog = nil, false, watchdogSettings{}
 }
 
 func (in *instance) watchdogStep() time.Duration {
 	return cmp.Or(in.notices.terms.Dog.Timeout, in.spec.Watchdog) / watchdogSteps
 }
 
-// watchdog waits for the next WATCHDOG=1 from now on. Called with in.mu held.
-func (k *keeper) watchdog(in *instance) {
+// resetWatchdog restarts the timer that waits for the next WATCHDOG=1. Called with in.mu held.
+func (k *keeper) resetWatchdog(in *instance) {
 	step := in.watchdogStep()
 	switch in.silent = 0; {
 	case step <= 0:
@@ -71,15 +71,15 @@ func (k *keeper) watchdog(in *instance) {
 		in.notices.dog.Reset(step)
 	default:
 		in.notices.dog = time.AfterFunc(step, func() {
-			if in.staysSilent(k.wasHeld(in, max(step, minWatchdog))) {
+			if in.advanceWatchdog(k.wasHeld(in, max(step, minWatchdog))) {
 				k.changed(in.spec.ID)
 			}
 		})
 	}
 }
 
-// staysSilent counts a step of the watchdog, and begins the next. It reports whether that was the last, so that the start is hung.
-func (in *instance) staysSilent(held bool) bool {
+// advanceWatchdog counts one watchdog step without a ping, and begins the next. It reports whether the service now counts as hung.
+func (in *instance) advanceWatchdog(held bool) bool {
 	in.mu.Lock()
 	defer in.mu.Unlock()
 	step, terms := in.watchdogStep(), in.notices.terms.Dog
@@ -92,8 +92,8 @@ func (in *instance) staysSilent(held bool) bool {
 	switch {
 	case in.silent < watchdogSteps || time.Since(in.started) < in.notices.until && in.notices.until != in.notices.startUntil:
 		in.notices.dog.Reset(step)
-	case terms.Delegate != 0 && !terms.Relayed && !lives(terms.Delegate):
-		in.notices.disarm()
+	case terms.Delegate != 0 && !terms.Relayed && !isAlive(terms.Delegate):
+		in.notices.disarmWatchdog()
 	default:
 		in.notices.hung = true
 	}

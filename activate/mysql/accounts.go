@@ -24,7 +24,7 @@ type grants []grant
 
 // accounts returns the accounts, without roles, that have grants on the database or are definers in it.
 func (s server) accounts(ctx context.Context, name string, definers []string) (grants, error) {
-	defines := "IFNULL(" + among("CONCAT(User, '@', Host)", definers) + ", FALSE)"
+	defines := "IFNULL(" + inListSQL("CONCAT(User, '@', Host)", definers) + ", FALSE)"
 	// Logins are made at each start, for the services that use the database then.
 	rows, err := s.ask(ctx, fmt.Sprintf("SELECT JSON_ARRAY(User, Host, Db) FROM mysql.db WHERE Host <> '' AND %s IN (%s, %s) AND NOT (%s AND NOT %s) AND NOT %s ORDER BY User, Host;",
 		plain("Db"), literal(name), literal(name+suffix), isLogin(name), defines, isHelper))
@@ -94,7 +94,7 @@ func (gs grants) grant(on product, name string) string {
 		if g.Privileges == "" {
 			continue
 		}
-		db := on.within(name + suffix)
+		db := on.grantScope(name + suffix)
 		if g.Unescaped {
 			db = identifier(name+suffix) + ".*"
 		}

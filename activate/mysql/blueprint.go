@@ -7,18 +7,18 @@ import (
 	"strings"
 )
 
-// blueprint is what a scratch server takes from the real one, because it decides whether a load works.
-type blueprint struct {
+// serverConfig holds the settings that a temporary server copies from the real one, because they decide whether a dump loads.
+type serverConfig struct {
 	product
 	base      string   // the directory of the installation
-	adminHost string   // of the administrator's account, which is a definer that no snapshot brings
+	adminHost string   // host of the administrator's account, which objects may name as definer although no snapshot contains it
 	layout    []string // options that must be given when the server's files are made
 	options   []string
 	zones     []string // names of time zones, which events may have
 	databases []string
 }
 
-// The variables that are copied, of both products.
+// The server variables, of MariaDB and MySQL, that a temporary server copies.
 var (
 	layoutVariables = []string{"aria_block_size", "innodb_page_size", "lower_case_table_names"}
 	loadVariables   = []string{"character_set_collations", "character_set_server", "collation_server", "default_authentication_plugin",
@@ -28,8 +28,8 @@ var (
 		"sql_generate_invisible_primary_key", "sql_mode", "sql_require_primary_key", "thread_stack"}
 )
 
-// askBlueprint leaves out the plugins that audit, replicate or fetch keys.
-const askBlueprint = `SELECT JSON_ARRAY('server', VERSION(), @@basedir, SUBSTRING_INDEX(CURRENT_USER(), '@', -1));
+// serverConfigQuery reads the configuration. It omits plugins for auditing, replication and key management.
+const serverConfigQuery = `SELECT JSON_ARRAY('server', VERSION(), @@basedir, SUBSTRING_INDEX(CURRENT_USER(), '@', -1));
 	SELECT DISTINCT JSON_ARRAY('option', CONCAT('--plugin-load-add=', PLUGIN_LIBRARY)) FROM information_schema.PLUGINS WHERE PLUGIN_STATUS = 'ACTIVE' AND PLUGIN_LIBRARY IS NOT NULL
 		AND (PLUGIN_TYPE IN ('STORAGE ENGINE', 'AUTHENTICATION', 'FTPARSER', 'DATA TYPE', 'FUNCTION') OR PLUGIN_NAME LIKE 'provider%');
 	SELECT JSON_ARRAY('option', CONCAT('--loose-', LOWER(PLUGIN_NAME), '=ON')) FROM information_schema.PLUGINS WHERE PLUGIN_STATUS = 'ACTIVE' AND LOAD_OPTION = 'ON'
@@ -37,9 +37,9 @@ const askBlueprint = `SELECT JSON_ARRAY('server', VERSION(), @@basedir, SUBSTRIN
 	SELECT JSON_ARRAY('zone', Name) FROM mysql.time_zone_name;
 	SELECT JSON_ARRAY('database', SCHEMA_NAME) FROM information_schema.SCHEMATA WHERE SCHEMA_NAME NOT IN ('mysql', 'information_schema');`
 
-// blueprint asks the server, and changes nothing there.
-func (s server) blueprint(ctx context.Context) (b blueprint, err error) {
-	rows, err := s.ask(ctx, askBlueprint)
+// readConfig queries the server's configuration, and changes nothing on the server.
+func (s server) readConfig(ctx context.Context) (b serverConfig, err error) {
+	rows, err := s.ask(ctx, serverConfigQuery)
 	if err != nil {
 		return b, err
 	}
@@ -67,8 +67,8 @@ func (s server) blueprint(ctx context.Context) (b blueprint, err error) {
 	return b, err
 }
 
-// setup returns the statements, one on each line, that a scratch server runs before it takes connections.
-func (b blueprint) setup(admin, password string) string {
+// initSQL returns the statements, one on each line, that a scratch server runs before it takes connections.
+func (b serverConfig) initSQL(admin, password string) string {
 	var sql strings.Builder
 	sql.WriteString("SET NAMES utf8mb4, sql_mode = '';\n")
 	for _, who := range []string{account("root", "localhost"), account(admin, b.adminHost)} {

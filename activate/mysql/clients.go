@@ -13,7 +13,7 @@ import (
 type clientProgram struct {
 	name   string
 	script []string // options for running a script
-	closed []string // options for a person who may neither run programs nor read files with it
+	closed []string // options for an interactive user who must not run programs or read files through the client
 }
 
 // clientPrograms has MariaDB's first, because that is also installed under the name of MySQL's.
@@ -26,7 +26,7 @@ var clientPrograms = []clientProgram{
 	{
 		name:   "mysql",
 		script: []string{"--comments"}, // it would strip MariaDB's executable comments
-		// It has no sandbox, and ignores its own commands only if it does not prompt.
+		// MySQL's client has no sandbox, and disables its built-in commands only in batch mode.
 		closed: []string{"--batch", "--binary-mode", "--table", "--unbuffered", "--force"},
 	},
 }

@@ -118,7 +118,7 @@ func (c *component) mark(ctx context.Context) error {
 	if !c.unmarked {
 		return nil
 	}
-	rows, err := c.ask(ctx, fmt.Sprintf("SELECT JSON_ARRAY(%s) FROM information_schema.SCHEMATA WHERE SCHEMA_NAME = %s;", markComment, literal(c.name)))
+	rows, err := c.ask(ctx, fmt.Sprintf("SELECT JSON_ARRAY(%s) FROM information_schema.SCHEMATA WHERE SCHEMA_NAME = %s;", markCommentSQL, literal(c.name)))
 	if err == nil && len(rows) == 1 {
 		comment := strings.TrimSpace(strings.TrimSuffix(rows[0].Text(0), marked(markIn(rows[0].Text(0)))) + " " + marked(c.owner))
 		_, err = c.ask(ctx, c.is.setComment(c.name, comment))
@@ -205,7 +205,7 @@ func (c *component) step(ctx context.Context) (next phase, err error) {
 		}
 		return fromNew, c.moveTables(ctx, c.name, c.name+old)
 	case toDamaged:
-		return fromNew, c.setAside(ctx)
+		return fromNew, c.setAsideDamagedDatabase(ctx)
 	case fromNew:
 		if err := c.dropAll(ctx, c.name+fresh); err != nil {
 			return "", err
@@ -225,7 +225,7 @@ func (c *component) step(ctx context.Context) (next phase, err error) {
 		return fromOld, c.moveTables(ctx, c.name, c.name+fresh)
 	case fromOld:
 		if j.Old == nil {
-			_, err := c.ask(ctx, c.is.dropped(c.name)+c.is.dropped(c.name+fresh))
+			_, err := c.ask(ctx, c.is.dropDatabaseSQL(c.name)+c.is.dropDatabaseSQL(c.name+fresh))
 			return "", err
 		}
 		if err := c.moveTables(ctx, c.name+old, c.name); err != nil {
@@ -235,7 +235,7 @@ func (c *component) step(ctx context.Context) (next phase, err error) {
 			return "", err
 		}
 		*j = journal{Phase: j.Phase, Holds: j.Holds}
-		_, err := c.ask(ctx, c.is.dropped(c.name+old))
+		_, err := c.ask(ctx, c.is.dropDatabaseSQL(c.name+old))
 		return "", err
 	}
 	return "", fmt.Errorf("cannot resume an interrupted operation on the database: this Isonomia release does not know the recorded step %q", j.Phase)
@@ -261,7 +261,7 @@ func (c *component) settle(ctx context.Context, d *definitions) error {
 	if err := d.open(ctx, c.server, c.name); err != nil {
 		return err
 	}
-	_, err = c.ask(ctx, c.is.dropped(c.name+fresh)+c.is.dropped(c.name+making)+c.is.dropped(c.name+loading))
+	_, err = c.ask(ctx, c.is.dropDatabaseSQL(c.name+fresh)+c.is.dropDatabaseSQL(c.name+making)+c.is.dropDatabaseSQL(c.name+loading))
 	return err
 }
 
@@ -286,7 +286,7 @@ func (c *component) moveTables(ctx context.Context, from, to string) error {
 
 // tidy drops the state that was replaced.
 func (c *component) tidy(ctx context.Context) error {
-	if _, err := c.ask(ctx, c.is.dropped(c.name+old)); err != nil {
+	if _, err := c.ask(ctx, c.is.dropDatabaseSQL(c.name+old)); err != nil {
 		return err
 	}
 	c.journal.Old, c.journal.Was, c.journal.Since = nil, "", time.Time{}
@@ -357,7 +357,7 @@ func (s server) survey(ctx context.Context, name string) (product, map[string]st
 	for _, end := range ends {
 		names = append(names, literal(name+end))
 	}
-	rows, err := s.ask(ctx, askProduct+fmt.Sprintf(`SELECT JSON_ARRAY(SUBSTR(SCHEMA_NAME, CHAR_LENGTH(%s) + 1), %s) FROM information_schema.SCHEMATA WHERE SCHEMA_NAME IN (%s);`, literal(name), markComment, strings.Join(names, ", ")))
+	rows, err := s.ask(ctx, productQuery+fmt.Sprintf(`SELECT JSON_ARRAY(SUBSTR(SCHEMA_NAME, CHAR_LENGTH(%s) + 1), %s) FROM information_schema.SCHEMATA WHERE SCHEMA_NAME IN (%s);`, literal(name), markCommentSQL, strings.Join(names, ", ")))
 	if err != nil || len(rows) == 0 {
 		return product{}, nil, cmp.Or(err, errNoVersion)
 	}
@@ -365,5 +365,5 @@ func (s server) survey(ctx context.Context, name string) (product, map[string]st
 	for _, r := range rows[1:] {
 		all[r.Text(0)] = markIn(r.Text(1))
 	}
-	return productIn(rows[0]), all, nil
+	return parseProductRow(rows[0]), all, nil
 }

@@ -33,7 +33,7 @@ func (m *Module) Distrust(ctx context.Context, in activate.Instance, damaged boo
 	if err != nil {
 		return err
 	}
-	c.journal.Holds, c.journal.Was = "", "" // the replaced state lies on the same disk
+	c.journal.Holds, c.journal.Was = "", "" // the database that the last restore replaced is on the same disk, so it is not trusted either
 	if damaged {
 		c.journal.Holds = dbserver.Damaged
 	}
@@ -51,7 +51,7 @@ func (m *Module) Damaged(ctx context.Context, in activate.Instance) (names []str
 	}
 	ends, err := c.damagedSuffixes()
 	for _, end := range ends {
-		names = append(names, fmt.Sprintf("database %q (whose files are in %s)", c.name+end, c.remains(end)))
+		names = append(names, fmt.Sprintf("database %q (whose files are in %s)", c.name+end, c.damagedFilesDir(end)))
 	}
 	return names, err
 }
@@ -72,14 +72,16 @@ func (c *component) dropDamaged(ctx context.Context) error {
 			err = c.dropBroken(ctx, c.name+end)
 		}
 		if err == nil {
-			err = os.RemoveAll(c.remains(end))
+			err = os.RemoveAll(c.damagedFilesDir(end))
 		}
 	}
 	return err
 }
 
-// remains returns the directory that belongs to the damaged database with a suffix.
-func (c *component) remains(end string) string { return strings.TrimSuffix(c.path, ".json") + end }
+// damagedFilesDir returns the directory that keeps the files of the damaged database with the given suffix.
+func (c *component) damagedFilesDir(end string) string {
+	return strings.TrimSuffix(c.path, ".json") + end
+}
 
 func (c *component) damagedSuffixes() (ends []string, err error) {
 	entries, err := os.ReadDir(filepath.Dir(c.path))
@@ -87,14 +89,14 @@ func (c *component) damagedSuffixes() (ends []string, err error) {
 		return nil, nil
 	}
 	for _, e := range entries {
-		if end, ok := strings.CutPrefix(e.Name(), filepath.Base(c.remains(""))); ok && strings.HasPrefix(end, dbserver.DamagedStem) {
+		if end, ok := strings.CutPrefix(e.Name(), filepath.Base(c.damagedFilesDir(""))); ok && strings.HasPrefix(end, dbserver.DamagedStem) {
 			ends = append(ends, end)
 		}
 	}
 	return ends, err
 }
 
-// isDamaged reports whether the state has data that no dump has. MariaDB does not list a table that has lost its .frm file.
+// isDamaged reports whether the database has data that a dump would miss. MariaDB does not list a table that has lost its .frm file.
 func (c *component) isDamaged(ctx context.Context) bool {
 	if c.journal.Holds == dbserver.Damaged {
 		return true
@@ -115,13 +117,13 @@ func (c *component) isDamaged(ctx context.Context) bool {
 	})
 }
 
-// askBodies reads the bodies of a database's programs without opening its tables.
-const askBodies = `SELECT JSON_ARRAY('TRIGGER', TRIGGER_NAME, ACTION_TIMING, EVENT_MANIPULATION, EVENT_OBJECT_TABLE, ACTION_STATEMENT) FROM information_schema.TRIGGERS WHERE EVENT_OBJECT_SCHEMA = %[1]s;
+// routineBodiesQuery reads the bodies of a database's programs without opening its tables.
+const routineBodiesQuery = `SELECT JSON_ARRAY('TRIGGER', TRIGGER_NAME, ACTION_TIMING, EVENT_MANIPULATION, EVENT_OBJECT_TABLE, ACTION_STATEMENT) FROM information_schema.TRIGGERS WHERE EVENT_OBJECT_SCHEMA = %[1]s;
 SELECT JSON_ARRAY(ROUTINE_TYPE, ROUTINE_NAME, ROUTINE_DEFINITION) FROM information_schema.ROUTINES WHERE ROUTINE_SCHEMA = %[1]s;
 SELECT JSON_ARRAY('EVENT', EVENT_NAME, EVENT_DEFINITION) FROM information_schema.EVENTS WHERE EVENT_SCHEMA = %[1]s;`
 
-// planAside chooses the name for the damaged state, and saves what can be read of its definitions.
-func (c *component) planAside(ctx context.Context) error {
+// prepareSetAside chooses the name for the damaged state, and saves what can be read of its definitions.
+func (c *component) prepareSetAside(ctx context.Context) error {
 	ends, err := c.damagedSuffixes()
 	if err != nil {
 		return err
@@ -133,26 +135,26 @@ func (c *component) planAside(ctx context.Context) error {
 	end := dbserver.DamagedSuffix(maxName+len(suffix)-len(c.name), func(end string) bool { return slices.Contains(ends, end) || slices.Contains(all, c.name+end) })
 	var defined any
 	if defined, err = c.define(ctx, c.name, c.name); err != nil {
-		if defined, err = c.ask(ctx, fmt.Sprintf(askBodies, literal(c.name))); err != nil {
+		if defined, err = c.ask(ctx, fmt.Sprintf(routineBodiesQuery, literal(c.name))); err != nil {
 			defined = err.Error()
 		}
 	}
 	b, err := json.MarshalIndent(defined, "", "\t")
-	if err := errors.Join(err, os.MkdirAll(c.remains(end), 0o700)); err != nil {
+	if err := errors.Join(err, os.MkdirAll(c.damagedFilesDir(end), 0o700)); err != nil {
 		return err
 	}
 	c.journal.Phase, c.journal.Aside = toDamaged, end
-	return durable.WriteFile(filepath.Join(c.remains(end), definitionsFile), b, 0o600)
+	return durable.WriteFile(filepath.Join(c.damagedFilesDir(end), definitionsFile), b, 0o600)
 }
 
-// setAside empties and drops the damaged database. No table is dropped before its files are copied.
-func (c *component) setAside(ctx context.Context) error {
+// setAsideDamagedDatabase empties and drops the damaged database. No table is dropped before its files are copied.
+func (c *component) setAsideDamagedDatabase(ctx context.Context) error {
 	from, to := identifier(c.name), c.name+c.journal.Aside
 	tables, err := c.ask(ctx, c.created(to)+listTables(c.name))
 	if err != nil {
 		return err
 	}
-	triggers, _ := c.ask(ctx, fmt.Sprintf("SELECT JSON_ARRAY(EVENT_OBJECT_TABLE, TRIGGER_NAME) FROM information_schema.TRIGGERS WHERE EVENT_OBJECT_SCHEMA = %s;", literal(c.name))) // else their tables stay
+	triggers, _ := c.ask(ctx, fmt.Sprintf("SELECT JSON_ARRAY(EVENT_OBJECT_TABLE, TRIGGER_NAME) FROM information_schema.TRIGGERS WHERE EVENT_OBJECT_SCHEMA = %s;", literal(c.name))) // a table with triggers cannot move to another database
 	var stuck error
 	for _, table := range tables {
 		move := "SET SESSION foreign_key_checks = 0, lock_wait_timeout = 20;\n"
@@ -168,21 +170,21 @@ func (c *component) setAside(ctx context.Context) error {
 			}
 		}
 	}
-	err = c.copyFiles(ctx, c.remains(c.journal.Aside))
+	err = c.copyFiles(ctx, c.damagedFilesDir(c.journal.Aside))
 	if hidden := errors.Is(err, fs.ErrNotExist) || errors.Is(err, fs.ErrPermission); err != nil && (stuck != nil || !hidden) {
 		return fmt.Errorf("keep the files of the damaged database: %w; the restore continues when the files can be copied, or when you have dropped the database's remaining tables", errors.Join(err, stuck))
 	}
 	if err := c.dropBroken(ctx, c.name); err == nil || !strings.Contains(err.Error(), directoryNotEmpty) {
 		return err
 	}
-	return c.freeNames(ctx)
+	return c.dropLeftoverTablesAndTriggers(ctx)
 }
 
 const directoryNotEmpty = "ERROR 1010 "
 
-// freeNames deletes what a dropped database still has under the names of the new tables and triggers. The server no
+// dropLeftoverTablesAndTriggers deletes what a dropped database still has under the names of the new tables and triggers. The server no
 // longer lists those files, but finds them by name.
-func (c *component) freeNames(ctx context.Context) error {
+func (c *component) dropLeftoverTablesAndTriggers(ctx context.Context) error {
 	rows, err := c.ask(ctx, fmt.Sprintf(`SELECT JSON_ARRAY('TABLE', TABLE_NAME) FROM information_schema.TABLES WHERE TABLE_SCHEMA = %[1]s;
 		SELECT JSON_ARRAY('TRIGGER', TRIGGER_NAME) FROM information_schema.TRIGGERS WHERE EVENT_OBJECT_SCHEMA = %[1]s;`, literal(c.name+fresh)))
 	if err != nil {
@@ -200,7 +202,7 @@ func (c *component) freeNames(ctx context.Context) error {
 func (c *component) dropBroken(ctx context.Context, database string) (err error) {
 	const attempts = 3
 	for range attempts {
-		if _, err = c.ask(ctx, c.is.dropped(database)); err == nil {
+		if _, err = c.ask(ctx, c.is.dropDatabaseSQL(database)); err == nil {
 			break
 		}
 	}
@@ -221,7 +223,7 @@ func (c *component) directory(ctx context.Context) (string, error) {
 	return filepath.Join(data[0], name.String()), err
 }
 
-// copyFiles copies the files of the component's database. The server names their place, so they must be its own.
+// copyFiles copies the database's files. The server supplies their path, so only files that the server's user owns are accepted.
 func (c *component) copyFiles(ctx context.Context, to string) error {
 	dir, err := c.directory(ctx)
 	if err != nil {
@@ -239,14 +241,14 @@ func (c *component) copyFiles(ctx context.Context, to string) error {
 		if !e.Type().IsRegular() {
 			continue
 		}
-		if err := copyOwned(filepath.Join(dir, e.Name()), filepath.Join(to, e.Name()), socket.Uid); err != nil {
+		if err := copyIfOwnedBy(filepath.Join(dir, e.Name()), filepath.Join(to, e.Name()), socket.Uid); err != nil {
 			return err
 		}
 	}
 	return nil
 }
 
-func copyOwned(from, to string, uid uint32) error {
+func copyIfOwnedBy(from, to string, uid uint32) error {
 	r, err := os.OpenFile(from, os.O_RDONLY|syscall.O_NOFOLLOW|syscall.O_NONBLOCK, 0)
 	if err != nil {
 		return err

@@ -56,13 +56,13 @@ func TestDamaged_Long(t *testing.T) {
 	if got := ask("SELECT i FROM `dam-aged.damaged`.sound;"); got != "2" {
 		t.Errorf("set aside: %q", got)
 	}
-	_, err = os.Stat(filepath.Join(c.remains(".damaged"), "isam.MYD"))
+	_, err = os.Stat(filepath.Join(c.damagedFilesDir(".damaged"), "isam.MYD"))
 	must(err)
 
 	if !onMySQL() { // a dump would not miss this table
 		must(os.Remove(filepath.Join(dir, "frm.frm")), m.Stop(t.Context(), in))
 		restore()
-		_, err = os.Stat(filepath.Join(c.remains(".damaged2"), "frm.ibd"))
+		_, err = os.Stat(filepath.Join(c.damagedFilesDir(".damaged2"), "frm.ibd"))
 		must(err)
 	}
 	must(m.DropDamaged(t.Context(), in))

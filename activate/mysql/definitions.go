@@ -56,7 +56,7 @@ func (s server) define(ctx context.Context, component, name string) (*definition
 		return nil, err
 	}
 	defer drop()
-	q, err := s.connect(ctx, name, longWait)
+	q, err := s.connect(ctx, name, idleLockWaitSeconds)
 	if err != nil {
 		return nil, err
 	}
@@ -83,7 +83,7 @@ func (q *session) unlockable() *definitions {
 
 // finish adds the triggers of tables to the result of unlockable, and the fields that follow from the others.
 func (d *definitions) finish(q *session, tables []string) {
-	d.Each = append(q.programs(fmt.Sprintf(listTriggers, literal(q.database), among("EVENT_OBJECT_TABLE", tables))), d.Each...)
+	d.Each = append(q.programs(fmt.Sprintf(listTriggers, literal(q.database), inListSQL("EVENT_OBJECT_TABLE", tables))), d.Each...)
 	d.Programs, d.Events = d.scriptOf(d.Each, false, asInDumps), d.scriptOf(d.Each, true, asInDumps)
 	for _, p := range d.Each {
 		d.definers = append(d.definers, p.definer)
@@ -125,7 +125,7 @@ func (s server) permissions(ctx context.Context, component string, d *definition
 	if err != nil {
 		return err
 	}
-	return s.principals(ctx, component, d)
+	return s.addPrincipals(ctx, component, d)
 }
 
 // digest returns a hash of the privileges, which must be equal after a load.
@@ -185,7 +185,7 @@ func (d *definitions) put(ctx context.Context, s server, name string) error {
 	first.Each = slices.Clone(d.Each)
 	for i, p := range d.Each {
 		if ts, kind := p.head(); len(d.Views) > 0 && ts.is(kind, "FUNCTION") && kind+1 < len(ts) {
-			first.Each[i].Create = definedBy(p.emptied(), account(maker.as, "localhost"))
+			first.Each[i].Create = replaceDefiner(p.emptied(), account(maker.as, "localhost"))
 			drop := p
 			drop.Create = []byte("DROP FUNCTION " + ts[kind+1].text)
 			again = append(again, drop, p)
@@ -197,7 +197,7 @@ func (d *definitions) put(ctx context.Context, s server, name string) error {
 	if err := maker.makeViews(ctx, name, d.Views); err != nil {
 		return err
 	}
-	return s.runText(ctx, name, d.scriptOf(again, false, s.is.program))
+	return s.runText(ctx, name, d.scriptOf(again, false, s.is.wrapStoredProgram))
 }
 
 func (s server) runText(ctx context.Context, database, script string) error {
@@ -228,7 +228,7 @@ func (d *definitions) open(ctx context.Context, s server, name string) error {
 	if err != nil {
 		return err
 	}
-	return d.admit(ctx, s, name)
+	return d.createPrincipals(ctx, s, name)
 }
 
 // events enables or withholds the events of a database. Their definers stay the same.
@@ -244,7 +244,7 @@ const notWithheld = "DEFINER IN (SELECT CONCAT(User, '@', Host) FROM mysql.user 
 func (s server) eventsWhere(ctx context.Context, name string, happen bool, condition string) error {
 	from, to := "'ENABLED'", "DISABLE ON SLAVE"
 	if happen {
-		from, to = withheldEvent, "ENABLE"
+		from, to = replicaDisabledEventStatuses, "ENABLE"
 	}
 	rows, err := s.ask(ctx, fmt.Sprintf("SELECT JSON_ARRAY(EVENT_NAME, DEFINER, CHARACTER_SET_CLIENT, COLLATION_CONNECTION, DATABASE_COLLATION) FROM information_schema.EVENTS WHERE EVENT_SCHEMA = %s AND STATUS IN (%s) AND %s;", literal(name), from, condition))
 	if err != nil || len(rows) == 0 {

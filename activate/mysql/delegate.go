@@ -10,36 +10,36 @@ import (
 	"github.com/isonomia-mesh/isonomia/model/types"
 )
 
-// The right to create accounts is also the right to change everybody's. So a package does not get it, and the
-// administrator runs those of its statements that manage accounts of this database. The text only selects what gets that
-// help: a statement that is not recognised runs as it is, with the owner's rights.
+// An account that may create accounts may also change all others, so a package's SQL does not get that privilege. Instead, the administrator runs
+// those statements that manage this database's accounts. Parsing only selects such statements: an unrecognised one runs unchanged, as the database's
+// owner.
 
-// syntax compiles a pattern for the bare text of a piece. A space is one or more, and ~ any number.
-func syntax(pattern string) *regexp.Regexp {
+// compileSQLPattern compiles a pattern for piece.bare. In the pattern, a space matches one or more spaces, and ~ matches any number.
+func compileSQLPattern(pattern string) *regexp.Regexp {
 	const name = "(?:[\\w$]+|'_*'|\"_*\"|`_*`)"
 	return regexp.MustCompile(strings.NewReplacer(" ", " +", "~", " *", "<name>", name, "<host>", `(?:[\w$.]+|`+name+")").Replace(pattern))
 }
 
 var (
-	managesAccounts = syntax(`^~(?:(?:(?:CREATE|CREATE OR REPLACE|ALTER|DROP|RENAME) (?:USER|ROLE)|GRANT|REVOKE|SET DEFAULT ROLE\b[^;\\=]*\b(?:FOR|TO))\b[^;\\=]*|` +
+	managesAccounts = compileSQLPattern(`^~(?:(?:(?:CREATE|CREATE OR REPLACE|ALTER|DROP|RENAME) (?:USER|ROLE)|GRANT|REVOKE|SET DEFAULT ROLE\b[^;\\=]*\b(?:FOR|TO))\b[^;\\=]*|` +
 		`SET PASSWORD FOR <name>(?:@<host>)?~=~(?:PASSWORD~\(~<name>~\)|<name>)|FLUSH (?:LOCAL |NO_WRITE_TO_BINLOG )?PRIVILEGES)~$`)
-	namesCaller    = syntax(`\b(CURRENT_USER|CURRENT_ROLE|USER~\()|^~\w+ PROXY ON\b`)
-	createsAccount = syntax(`^~CREATE (USER|ROLE)\b`)
-	changesAccount = syntax(`\b(IDENTIFIED|REQUIRE|MAX_\w+ \d+)\b`)
-	grantsRole     = syntax(`\bDEFAULT ROLE\b`)
-	grantsOn       = syntax(`^~(?:GRANT|REVOKE)\b.*?\bON\b`)
-	grantTarget    = syntax(`^~(?:(?:TABLE|FUNCTION|PROCEDURE) )?(?:(<name>|\*)~\.~)?(?:<name>|\*)~\b(TO|FROM)\b`)
-	grantsUsage    = syntax(`^~GRANT USAGE ON~\*\.\*`)
-	grantOption    = syntax(`\bGRANT OPTION\b`)
-	wordOrComma    = syntax(`<name>|,`)
+	namesCaller    = compileSQLPattern(`\b(CURRENT_USER|CURRENT_ROLE|USER~\()|^~\w+ PROXY ON\b`)
+	createsAccount = compileSQLPattern(`^~CREATE (USER|ROLE)\b`)
+	changesAccount = compileSQLPattern(`\b(IDENTIFIED|REQUIRE|MAX_\w+ \d+)\b`)
+	grantsRole     = compileSQLPattern(`\bDEFAULT ROLE\b`)
+	grantsOn       = compileSQLPattern(`^~(?:GRANT|REVOKE)\b.*?\bON\b`)
+	grantTarget    = compileSQLPattern(`^~(?:(?:TABLE|FUNCTION|PROCEDURE) )?(?:(<name>|\*)~\.~)?(?:<name>|\*)~\b(TO|FROM)\b`)
+	grantsUsage    = compileSQLPattern(`^~GRANT USAGE ON~\*\.\*`)
+	grantOption    = compileSQLPattern(`\bGRANT OPTION\b`)
+	wordOrComma    = compileSQLPattern(`<name>|,`)
 
-	namesDefiner = syntax(`^~(?:CREATE|ALTER) (?:OR REPLACE )?(?:ALGORITHM~=~\w+ )?DEFINER~=~((<name>)(?:~@(<host>)|\(\))?)`)
-	altersView   = syntax(`^~ALTER (?:ALGORITHM~=~\w+ )?()(?:SQL SECURITY \w+ )?VIEW\b`)
+	namesDefiner = compileSQLPattern(`^~(?:CREATE|ALTER) (?:OR REPLACE )?(?:ALGORITHM~=~\w+ )?DEFINER~=~((<name>)(?:~@(<host>)|\(\))?)`)
+	altersView   = compileSQLPattern(`^~ALTER (?:ALGORITHM~=~\w+ )?()(?:SQL SECURITY \w+ )?VIEW\b`)
 )
 
-// delegable reports whether a statement only manages accounts and their rights on database. It returns the names of the
+// mayRunAsAdmin reports whether a statement only manages accounts and their rights on database. It returns the names of the
 // users and roles that it changes or hands out, which must be that database's own.
-func (p piece) delegable(database string) (changed []string, ok bool) {
+func (p piece) mayRunAsAdmin(database string) (changed []string, ok bool) {
 	if p.conditional || !managesAccounts.MatchString(p.bare) || namesCaller.MatchString(p.bare) {
 		return nil, false
 	}
@@ -64,7 +64,7 @@ func (p piece) delegable(database string) (changed []string, ok bool) {
 	return changed, true
 }
 
-// users returns the words, from an offset on, that stand where a user or role can.
+// users returns the words, starting at offset from, that are in a position where the syntax allows a user or role name.
 func (p piece) users(from int) (all []string) {
 	last := ""
 	for _, at := range wordOrComma.FindAllStringIndex(p.bare[from:], -1) {
@@ -91,29 +91,29 @@ func isModuleAccount(user string) bool {
 	return strings.Contains(user, types.LoginMark) || strings.Contains(user, helperMark) || strings.HasSuffix(user, ownerEnd) || strings.HasSuffix(user, types.UsersRole(""))
 }
 
-// databaseGrants is a table of each User with rights in a Db.
+// databaseGrants is a subquery that lists each User with the Db in which it has privileges.
 const databaseGrants = "(SELECT User, Db FROM mysql.db UNION SELECT User, Db FROM mysql.tables_priv UNION SELECT User, Db FROM mysql.procs_priv) g"
 
-// census is the accounts of a server, as one database sees them.
-type census struct {
+// accountInventory lists a server's accounts, and which of them have privileges outside one database.
+type accountInventory struct {
 	database string
 	exists   map[string]bool // by account
 	outside  map[string]bool // by user or role: it has rights beyond the database
 }
 
-// isOwn reports whether a change of a user or role, with any host, concerns no other database.
-func (c census) isOwn(user string) bool {
+// affectsOnlyThisDatabase reports whether a change of a user or role, with any host, concerns no other database.
+func (c accountInventory) affectsOnlyThisDatabase(user string) bool {
 	plainName := user != "" && user == strings.TrimSpace(user) && !strings.Contains(user, `\`) && !strings.EqualFold(user, "PUBLIC")
 	return plainName && !c.outside[user] && (!isModuleAccount(user) || untrusted(c.database, user))
 }
 
-func (s server) census(ctx context.Context, database string) (census, error) {
+func (s server) listAccounts(ctx context.Context, database string) (accountInventory, error) {
 	rows, err := s.ask(ctx, fmt.Sprintf(`SELECT JSON_ARRAY('exists', User, Host) FROM mysql.user;
 SELECT JSON_ARRAY('outside', User) FROM mysql.user WHERE 'Y' IN (Select_priv, Insert_priv, Update_priv, Delete_priv, Create_priv, Drop_priv, Alter_priv, Execute_priv, File_priv, Super_priv, Create_user_priv)
 	OR HEX(CONCAT('''', User, '''@''', Host, '''')) IN (SELECT HEX(GRANTEE) FROM information_schema.USER_PRIVILEGES WHERE PRIVILEGE_TYPE <> 'USAGE');
 SELECT JSON_ARRAY('outside', User) FROM %s WHERE SUBSTRING_INDEX(%s, '.', 1) <> %s;
 SELECT JSON_ARRAY('member', User, Role) FROM %s;`, databaseGrants, plain("Db"), literal(database), roleMembers))
-	c := census{database, map[string]bool{}, map[string]bool{}}
+	c := accountInventory{database, map[string]bool{}, map[string]bool{}}
 	for known := -1; known < len(c.outside); { // until all members of members are found
 		known = len(c.outside)
 		for _, r := range rows {

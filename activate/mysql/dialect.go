@@ -17,32 +17,34 @@ import (
 
 // This file has the SQL that differs between MariaDB and MySQL.
 
-// either returns SQL of which each product runs its own part. The parts become executable comments, so they must be
-// constants without a semicolon. MariaDB skips the comments for MySQL 5.7 to 9.
-func either(mariadb, mysql string) string { return "/*M! " + mariadb + " */ /*!80000 " + mysql + " */" }
+// perProductSQL returns SQL of which MariaDB and MySQL each run their own part. The parts become executable comments, so they must be constants
+// without a semicolon. MariaDB skips the comments for MySQL 5.7 to 9.
+func perProductSQL(mariadb, mysql string) string {
+	return "/*M! " + mariadb + " */ /*!80000 " + mysql + " */"
+}
 
 var (
-	// unhurried lifts the server's timeouts for a session: reading a large table takes long. It repeats the character set,
+	// disableTimeoutsSQL lifts the server's timeouts for a session: reading a large table takes long. It repeats the character set,
 	// because a server falls back to its own if it does not know the collation that the other product's client asks for.
-	unhurried = "SET NAMES utf8mb4, " + either(
+	disableTimeoutsSQL = "SET NAMES utf8mb4, " + perProductSQL(
 		"max_statement_time = 0, idle_transaction_timeout = 0, idle_readonly_transaction_timeout = 0, idle_write_transaction_timeout = 0",
 		"max_execution_time = 0, information_schema_stats_expiry = 0")
 
 	// roleMembers is a table of the accounts (User) that have been granted a Role.
-	roleMembers = either("mysql.roles_mapping", "(SELECT TO_USER AS User, FROM_USER AS Role FROM mysql.role_edges) AS members")
+	roleMembers = perProductSQL("mysql.roles_mapping", "(SELECT TO_USER AS User, FROM_USER AS Role FROM mysql.role_edges) AS members")
 
 	// grantedRoles is a query for each user and host with a role that it has.
-	grantedRoles = either("SELECT JSON_ARRAY(User, Host, Role) FROM mysql.roles_mapping", "SELECT JSON_ARRAY(TO_USER, TO_HOST, CONCAT(FROM_USER, '@', FROM_HOST)) FROM mysql.role_edges")
+	grantedRoles = perProductSQL("SELECT JSON_ARRAY(User, Host, Role) FROM mysql.roles_mapping", "SELECT JSON_ARRAY(TO_USER, TO_HOST, CONCAT(FROM_USER, '@', FROM_HOST)) FROM mysql.role_edges")
 
 	// isRole is a condition on the columns User and Host.
-	isRole = either("Host = ''", "(User, Host) IN (SELECT FROM_USER, FROM_HOST FROM mysql.role_edges)")
+	isRole = perProductSQL("Host = ''", "(User, Host) IN (SELECT FROM_USER, FROM_HOST FROM mysql.role_edges)")
 
-	// markComment is the comment that has the mark of a row of information_schema.SCHEMATA.
-	markComment = either("SCHEMA_COMMENT",
+	// markCommentSQL selects, for a row of information_schema.SCHEMATA, the comment that marks the database as managed.
+	markCommentSQL = perProductSQL("SCHEMA_COMMENT",
 		"IFNULL((SELECT TABLE_COMMENT FROM information_schema.TABLES WHERE TABLE_SCHEMA = CONCAT(SCHEMA_NAME, '"+marker+"') AND TABLE_NAME = 'mark'), '')")
 
 	// showCreateUser precedes an account. MySQL's password hashes have any bytes.
-	showCreateUser = "SET sql_mode = ''" + either("", ", print_identified_with_as_hex = 1") + ";\nSHOW CREATE USER "
+	showCreateUser = "SET sql_mode = ''" + perProductSQL("", ", print_identified_with_as_hex = 1") + ";\nSHOW CREATE USER "
 )
 
 // setComment returns statements that give a database a comment. MySQL has none, so there it is that of the table NAME.mark.mark.
@@ -66,32 +68,32 @@ func (p product) createDatabase(database, comment string) string {
 	return create + ";\n"
 }
 
-// dropped returns statements that drop a database. MySQL would take tables whose names begin with #sql for temporary
+// dropDatabaseSQL returns statements that drop a database. MySQL would take tables whose names begin with #sql for temporary
 // ones, and leave their files.
-func (p product) dropped(database string) string {
+func (p product) dropDatabaseSQL(database string) string {
 	first := ""
 	if p.isMySQL() {
 		first = fmt.Sprintf("SET group_concat_max_len = %d; SELECT IFNULL(CONCAT('DROP TABLE ', GROUP_CONCAT(%s, '.`', REPLACE(TABLE_NAME, '`', '``'), '`')), 'DO 0') INTO @first "+
 			"FROM information_schema.TABLES WHERE TABLE_SCHEMA = %s AND TABLE_NAME LIKE '#sql%%' AND TABLE_TYPE <> 'VIEW'; PREPARE first FROM @first; EXECUTE first; ",
-			maxAnswers, literal(identifier(database)), literal(database))
+			maxAnswerBytes, literal(identifier(database)), literal(database))
 	}
 	return "SET SESSION foreign_key_checks = 0; " + first + "DROP DATABASE IF EXISTS " + identifier(database) + ";\n"
 }
 
-// within returns what follows ON in a grant on exactly one database.
-func (p product) within(database string) string {
+// grantScope returns the text after ON in a GRANT on exactly one database.
+func (p product) grantScope(database string) string {
 	if !p.literalGrants {
 		database = strings.NewReplacer("_", `\_`, "%", `\%`).Replace(database)
 	}
 	return identifier(database) + ".*"
 }
 
-func (p product) allOn(database string) string { return "ALL ON " + p.within(database) }
+func (p product) allPrivilegesOn(database string) string { return "ALL ON " + p.grantScope(database) }
 
-// laxOnMySQL has the lax settings for which MySQL wants the right toBeLax.
+// laxOnMySQL relaxes the session's checks on tables. On MySQL that needs the privilege in privilegeForLaxSession.
 const (
-	laxOnMySQL = "SET SESSION innodb_strict_mode = 0, sql_require_primary_key = 0 /*!80030 , sql_generate_invisible_primary_key = 0 */; "
-	toBeLax    = "SESSION_VARIABLES_ADMIN ON *.*"
+	laxOnMySQL             = "SET SESSION innodb_strict_mode = 0, sql_require_primary_key = 0 /*!80030 , sql_generate_invisible_primary_key = 0 */; "
+	privilegeForLaxSession = "SESSION_VARIABLES_ADMIN ON *.*"
 )
 
 // maxMySQLUser is the number of characters that the name of an account may have on MySQL.
@@ -101,8 +103,8 @@ func (p product) allowsUser(user string) bool {
 	return !p.isMySQL() || utf8.RuneCountInString(user) <= maxMySQLUser
 }
 
-// stem returns what the names of the module's own accounts for a component begin with. It leaves room for 16 more characters.
-func (p product) stem(component string) string {
+// accountNamePrefix returns what the names of the module's own accounts for a component begin with. It leaves room for 16 more characters.
+func (p product) accountNamePrefix(component string) string {
 	if name := []rune(component); p.isMySQL() && len(name) > maxMySQLUser/2 {
 		sum := sha256.Sum256([]byte(component))
 		return fmt.Sprintf("%s.%x", string(name[:5]), sum[:5]) // no component has a dot in its name
@@ -112,21 +114,21 @@ func (p product) stem(component string) string {
 
 // isOwner reports whether user is the component's owner account on either product.
 func isOwner(component, user string) bool {
-	return user == component+ownerEnd || user == product{name: types.ProductMySQL}.stem(component)+ownerEnd
+	return user == component+ownerEnd || user == product{name: types.ProductMySQL}.accountNamePrefix(component)+ownerEnd
 }
 
-// withheldEvent lists the names of the status DISABLE ON SLAVE.
-const withheldEvent = "'SLAVESIDE_DISABLED', 'REPLICA_SIDE_DISABLED'"
+// replicaDisabledEventStatuses lists the names of the status DISABLE ON SLAVE.
+const replicaDisabledEventStatuses = "'SLAVESIDE_DISABLED', 'REPLICA_SIDE_DISABLED'"
 
-// toSetDefiner is the right to create objects with another account as their definer.
-const toSetDefiner = "SET USER ON *.*"
+// privilegeToSetDefiner is the right to create objects with another account as their definer.
+const privilegeToSetDefiner = "SET USER ON *.*"
 
-// right translates a right from MariaDB's GRANT syntax.
-func (p product) right(right string) string {
+// translatePrivilege translates a right from MariaDB's GRANT syntax.
+func (p product) translatePrivilege(right string) string {
 	switch {
 	case p.isMySQL() && right == toRead:
 		return "CREATE TEMPORARY TABLES, " + toRead // see session.member
-	case !p.isMySQL() || right != toSetDefiner:
+	case !p.isMySQL() || right != privilegeToSetDefiner:
 		return right
 	case p.atLeast(8, 2):
 		return "SET_ANY_DEFINER, ALLOW_NONEXISTENT_DEFINER, SYSTEM_USER ON *.*"
@@ -138,31 +140,31 @@ func (p product) right(right string) string {
 // the password, and no password policy refuses it.
 func (p product) identifiedBy(password []byte) string {
 	if p.isMySQL() {
-		return "IDENTIFIED WITH caching_sha2_password AS " + literal(cachingSHA2(password))
+		return "IDENTIFIED WITH caching_sha2_password AS " + literal(cachingSHA2Hash(password))
 	}
-	return "IDENTIFIED VIA mysql_native_password USING " + literal(native(password))
+	return "IDENTIFIED VIA mysql_native_password USING " + literal(nativePasswordHash(password))
 }
 
 // hashOf returns an expression for a number of 60 bits that depends on value. Newer versions of MySQL have no MD5.
 func hashOf(value string) string {
-	return "CAST(CONV(LEFT(" + either("MD5(", "SHA2(") + value + either(")", ", 256)") + ", 15), 16, 10) AS UNSIGNED)"
+	return "CAST(CONV(LEFT(" + perProductSQL("MD5(", "SHA2(") + value + perProductSQL(")", ", 256)") + ", 15), 16, 10) AS UNSIGNED)"
 }
 
-// printedDouble returns an expression that prints a FLOAT or DOUBLE exactly. MySQL keeps the sign of a zero, unless it is read as an integer.
-func printedDouble(column string) string {
-	return "CONCAT(CAST(" + column + either("+ 0e0", "* 1e0") + " AS CHAR), IF(" + column + " = 0, " + either("''", "'e0'") + ", ''))"
+// exactDoubleSQL returns an expression that prints a FLOAT or DOUBLE exactly. MySQL keeps the sign of a zero, unless it is read as an integer.
+func exactDoubleSQL(column string) string {
+	return "CONCAT(CAST(" + column + perProductSQL("+ 0e0", "* 1e0") + " AS CHAR), IF(" + column + " = 0, " + perProductSQL("''", "'e0'") + ", ''))"
 }
 
-// program wraps the statement that creates a trigger, routine or event. MySQL cannot prepare those, so there the client gets a
+// wrapStoredProgram wraps the statement that creates a trigger, routine or event. MySQL cannot prepare those, so there the client gets a
 // delimiter that the body cannot know.
-func (p product) program(statement string) string {
+func (p product) wrapStoredProgram(statement string) string {
 	if !p.isMySQL() {
 		return alone(statement)
 	}
 	return fmt.Sprintf("DELIMITER %[1]s\n%[2]s\n%[1]s\nDELIMITER ;\n", "//"+rand.Text()[:12], statement)
 }
 
-// role returns a role, given as a directory has it. On MySQL it is an account.
+// role converts a role's name, as the list of logins has it, to a grant. On MySQL a role is an account.
 func (p product) role(name string) grant {
 	if p.isMySQL() {
 		return definerOf(name)
@@ -171,21 +173,21 @@ func (p product) role(name string) grant {
 }
 
 var (
-	// forReplicas matches what mysqldump sets if its server has GTIDs. That is for seeding a replica, and needs global rights.
-	forReplicas = regexp.MustCompile(`(?m)^SET @@(SESSION\.SQL_LOG_BIN|GLOBAL\.GTID_PURGED)\b`)
-	// formerMode matches an sql_mode in dumps of MariaDB and MySQL 5 that MySQL 8 refuses.
-	formerMode = regexp.MustCompile(`(?m)^(/\*!\d+ SET sql_mode .*)NO_AUTO_CREATE_USER`)
+	// gtidSetupPattern matches what mysqldump sets if its server has GTIDs. That is for seeding a replica, and needs global rights.
+	gtidSetupPattern = regexp.MustCompile(`(?m)^SET @@(SESSION\.SQL_LOG_BIN|GLOBAL\.GTID_PURGED)\b`)
+	// obsoleteSQLModePattern matches an sql_mode in dumps of MariaDB and MySQL 5 that MySQL 8 refuses.
+	obsoleteSQLModePattern = regexp.MustCompile(`(?m)^(/\*!\d+ SET sql_mode .*)NO_AUTO_CREATE_USER`)
 )
 
-// fromDump edits the SET statements in a dump program's output, so that the owner of a database can run them.
-func (p product) fromDump(text []byte) []byte {
+// rewriteDumpSettings edits the SET statements in a dump program's output, so that the owner of a database can run them.
+func (p product) rewriteDumpSettings(text []byte) []byte {
 	if !bytes.Contains(text, []byte("SET ")) {
 		return text
 	}
 	if p.isMySQL() {
-		text = formerMode.ReplaceAll(text, []byte("$1"))
+		text = obsoleteSQLModePattern.ReplaceAll(text, []byte("$1"))
 	}
-	return forReplicas.ReplaceAll(text, []byte("SET @ignored"))
+	return gtidSetupPattern.ReplaceAll(text, []byte("SET @ignored"))
 }
 
 // askSessions is like ask, for a query of the columns ID, USER, DB and COMMAND of information_schema.PROCESSLIST. On MySQL 9

@@ -60,7 +60,7 @@ func (m *Module) dump(ctx context.Context, in activate.Instance, dir string, fin
 	if err := c.permissions(ctx, c.name, d); err != nil {
 		return nil, err
 	}
-	d.Texts, d.Server = at.texts(), c.is.String()
+	d.Texts, d.Server = at.definitionHashes(), c.is.String()
 	facts["grants"] = d.digest()
 	b, err := json.MarshalIndent(d, "", "\t")
 	if err != nil {
@@ -75,7 +75,7 @@ func (m *Module) dump(ctx context.Context, in activate.Instance, dir string, fin
 		return p, nil // other clients may write to it
 	}
 	if !live {
-		c.journal.Holds = identity(*p)
+		c.journal.Holds = payloadIdentity(*p)
 		err = c.save()
 	} else if !c.journal.Since.IsZero() && time.Since(c.journal.Since) > keepOld {
 		_ = c.tidy(ctx) // the next dump tries again
@@ -84,14 +84,14 @@ func (m *Module) dump(ctx context.Context, in activate.Instance, dir string, fin
 }
 
 // saveRows holds the database while it writes the rows to a new file.
-func (c *component) saveRows(ctx context.Context, into activate.FileSink) (*moment, map[string]string, error) {
+func (c *component) saveRows(ctx context.Context, into activate.FileSink) (*consistentView, map[string]string, error) {
 	reader, drop, err := c.reader(ctx, c.name)
 	if err != nil {
 		return nil, nil, err
 	}
 	defer drop()
-	defer c.packets(ctx)()
-	at, err := reader.hold(ctx, c.name, maxAttempts, briefWait)
+	defer c.allowLargePackets(ctx)()
+	at, err := reader.openConsistentView(ctx, c.name, maxAttempts, liveLockWaitSeconds)
 	if err != nil {
 		return nil, nil, err
 	}

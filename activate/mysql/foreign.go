@@ -26,14 +26,14 @@ func fromElsewhere(p activate.Payload) bool { return p.Facts == nil }
 // asOwner calls work with the component's owner account, which has rights only on the database called name.
 func (s server) asOwner(ctx context.Context, component, name string, work func(own server) error) error {
 	own := s
-	own.as, own.secret = s.is.stem(component)+ownerEnd, newPassword()
+	own.as, own.secret = s.is.accountNamePrefix(component)+ownerEnd, newPassword()
 	who := account(own.as, "localhost")
-	_, err := s.ask(ctx, fmt.Sprintf("CREATE USER IF NOT EXISTS %[1]s;\nALTER USER %[1]s IDENTIFIED BY %[2]s ACCOUNT UNLOCK;\nGRANT %[3]s TO %[1]s;", who, literal(own.secret), s.is.allOn(name)))
+	_, err := s.ask(ctx, fmt.Sprintf("CREATE USER IF NOT EXISTS %[1]s;\nALTER USER %[1]s IDENTIFIED BY %[2]s ACCOUNT UNLOCK;\nGRANT %[3]s TO %[1]s;", who, literal(own.secret), s.is.allPrivilegesOn(name)))
 	if err != nil {
 		return fmt.Errorf("make account %s: %w", who, err)
 	}
 	defer func() { // it stays the definer of what it made, and is granted the component's database like others
-		_, _ = s.ask(context.WithoutCancel(ctx), fmt.Sprintf("ALTER USER %s ACCOUNT LOCK;\nREVOKE %s FROM %[1]s;", who, s.is.allOn(name)))
+		_, _ = s.ask(context.WithoutCancel(ctx), fmt.Sprintf("ALTER USER %s ACCOUNT LOCK;\nREVOKE %s FROM %[1]s;", who, s.is.allPrivilegesOn(name)))
 	}()
 	return work(own)
 }
@@ -53,11 +53,11 @@ func (c *component) fillForeign(ctx context.Context, name string, p activate.Pay
 	}
 	var source dumpedDatabase
 	edit := func(line []byte) []byte {
-		return loadable(withoutDefiner(c.is.fromDump(source.unnamed(line))), said.Name)
+		return adaptDumpLine(withoutDefiner(c.is.rewriteDumpSettings(source.redirectLine(line))), said.Name)
 	}
 	err = c.asOwner(ctx, c.name, name, func(own server) error {
 		for _, file := range files {
-			if err := own.loadFile(ctx, name, filepath.Join(p.Dir, file), forTables, edit); err != nil {
+			if err := own.loadFile(ctx, name, filepath.Join(p.Dir, file), createTablesSessionSQL, edit); err != nil {
 				return err
 			}
 		}
@@ -79,17 +79,17 @@ func (c *component) fillForeign(ctx context.Context, name string, p activate.Pay
 	}
 	d.Own = true
 	d.Accounts = slices.DeleteFunc(d.Accounts, func(g grant) bool { return isOwner(c.name, g.User) })
-	d.Accounts = append(d.Accounts, grant{User: c.is.stem(c.name) + ownerEnd, Host: "localhost", Privileges: "ALL PRIVILEGES"})
+	d.Accounts = append(d.Accounts, grant{User: c.is.accountNamePrefix(c.name) + ownerEnd, Host: "localhost", Privileges: "ALL PRIVILEGES"})
 	return d, nil
 }
 
 // disown makes the account that creates the views and programs their definer.
 func (d *definitions) disown(user string) {
 	for i, v := range d.Views {
-		d.Views[i].Definer, d.Views[i].Create = user+"@localhost", definedBy(v.Create, currentUser)
+		d.Views[i].Definer, d.Views[i].Create = user+"@localhost", replaceDefiner(v.Create, currentUser)
 	}
 	for i, p := range d.Each {
-		d.Each[i].Create = definedBy(p.Create, currentUser)
+		d.Each[i].Create = replaceDefiner(p.Create, currentUser)
 	}
 	for _, script := range []*string{&d.Programs, &d.Events} {
 		var b strings.Builder

@@ -14,12 +14,12 @@ import (
 )
 
 const (
-	maxPacket     = 1 << 30
-	sharePatience = 10 * time.Second // for another process to set the variables back
+	maxPacket         = 1 << 30
+	sharedLockTimeout = 10 * time.Second // how long to wait while another process resets the variables
 )
 
-// global is a variable that no session can set for itself, with the value that some work needs if an SQL condition holds.
-type global struct {
+// globalVariable is a server variable that a session cannot set for itself. It needs the given value if the SQL condition in when holds.
+type globalVariable struct {
 	name  string
 	value int
 	when  string
@@ -27,58 +27,60 @@ type global struct {
 
 var (
 	// A value is larger in a dump than in its table.
-	largePackets = global{"max_allowed_packet", maxPacket, "TRUE"}
+	largePackets = globalVariable{"max_allowed_packet", maxPacket, "TRUE"}
 	// With a binary log only SUPER may create triggers and functions, since replicas would run them. With a log of rows they do not.
-	trustedCreators = global{"log_bin_trust_function_creators", 1, "@@GLOBAL.log_bin AND @@GLOBAL.binlog_format = 'ROW'"}
+	trustedCreators = globalVariable{"log_bin_trust_function_creators", 1, "@@GLOBAL.log_bin AND @@GLOBAL.binlog_format = 'ROW'"}
 )
 
-// raised has, by socket, the number of callers that need raised variables, and the statements that set those back.
-var raised = struct {
+// raisedGlobals has, by socket, the number of callers that need raised variables, and the statements that set those back.
+var raisedGlobals = struct {
 	sync.Mutex
 	users map[string]int
 	undo  map[string]string
 }{users: map[string]int{}, undo: map[string]string{}}
 
-// packets allows new sessions large packets until back is called.
-func (s server) packets(ctx context.Context) (back func()) { return s.raise(ctx, largePackets) }
+// allowLargePackets raises max_allowed_packet for new sessions until back is called.
+func (s server) allowLargePackets(ctx context.Context) (back func()) {
+	return s.raiseGlobals(ctx, largePackets)
+}
 
-// raise sets variables until the last caller has called back. If the account may not change them, they stay as they are.
-func (s server) raise(ctx context.Context, globals ...global) (back func()) {
+// raiseGlobals sets variables until the last caller has called back. If the account may not change them, they stay as they are.
+func (s server) raiseGlobals(ctx context.Context, globals ...globalVariable) (back func()) {
 	if s.loading {
 		return func() {}
 	}
-	alone, release := share(ctx, filepath.Dir(s.socket))
-	raised.Lock()
-	defer raised.Unlock()
-	raised.users[s.socket]++
-	// Each caller looks, because the first one may have been cancelled, or the server may have restarted since.
+	alone, release := lockSocketDirShared(ctx, filepath.Dir(s.socket))
+	raisedGlobals.Lock()
+	defer raisedGlobals.Unlock()
+	raisedGlobals.users[s.socket]++
+	// Every caller checks the values, because the first caller may have been cancelled, or the server may have restarted since.
 	var look, set string
 	for _, g := range globals {
 		look += fmt.Sprintf("SELECT JSON_ARRAY('%[1]s', @@GLOBAL.%[1]s + 0, %[2]d) FROM DUAL WHERE @@GLOBAL.%[1]s <> %[2]d AND %[3]s;\n", g.name, g.value, g.when)
 	}
 	rows, _ := s.ask(ctx, look)
 	for _, r := range rows {
-		raised.undo[s.socket] += fmt.Sprintf("SET GLOBAL %s = %s;\n", r.Text(0), r.Text(1))
+		raisedGlobals.undo[s.socket] += fmt.Sprintf("SET GLOBAL %s = %s;\n", r.Text(0), r.Text(1))
 		set += fmt.Sprintf("SET GLOBAL %s = %s;\n", r.Text(0), r.Text(2))
 	}
 	if set != "" {
 		_, _ = s.ask(ctx, set)
 	}
 	return func() {
-		raised.Lock()
-		defer raised.Unlock()
+		raisedGlobals.Lock()
+		defer raisedGlobals.Unlock()
 		defer release()
-		if raised.users[s.socket]--; raised.users[s.socket] == 0 && raised.undo[s.socket] != "" && alone() {
-			_, _ = s.ask(context.WithoutCancel(ctx), raised.undo[s.socket])
-			delete(raised.undo, s.socket)
+		if raisedGlobals.users[s.socket]--; raisedGlobals.users[s.socket] == 0 && raisedGlobals.undo[s.socket] != "" && alone() {
+			_, _ = s.ask(context.WithoutCancel(ctx), raisedGlobals.undo[s.socket])
+			delete(raisedGlobals.undo, s.socket)
 		}
 	}
 }
 
-// share takes a shared lock on the directory of a server's socket, because several agents of a machine may use one server.
+// lockSocketDirShared takes a shared lock on the directory of a server's socket, because several agents of a machine may use one server.
 // alone makes the lock exclusive, and reports false if another process has it too. The variables then stay raised until this
 // process has used them again. If the lock is not to be had, the caller goes on as if it were alone.
-func share(ctx context.Context, dir string) (alone func() bool, release func()) {
+func lockSocketDirShared(ctx context.Context, dir string) (alone func() bool, release func()) {
 	f, err := os.Open(dir)
 	if err != nil {
 		return func() bool { return true }, func() {}
@@ -86,7 +88,7 @@ func share(ctx context.Context, dir string) (alone func() bool, release func()) 
 	lock := func(how int) bool {
 		return !errors.Is(syscall.Flock(int(f.Fd()), how|syscall.LOCK_NB), syscall.EWOULDBLOCK)
 	}
-	shared := wait.Retry(ctx, sharePatience, 10*time.Millisecond, func() bool { return lock(syscall.LOCK_SH) })
+	shared := wait.Retry(ctx, sharedLockTimeout, 10*time.Millisecond, func() bool { return lock(syscall.LOCK_SH) })
 	return func() bool { return !shared || lock(syscall.LOCK_EX) }, func() {
 		lock(syscall.LOCK_UN) // a child between fork and exec would keep the lock beyond Close
 		f.Close()

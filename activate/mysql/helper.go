@@ -34,11 +34,11 @@ func (s server) helper(ctx context.Context, database string, rights ...string) (
 	if s.is, err = s.product(ctx); err != nil {
 		return s, nil, err
 	}
-	s.as, s.secret = s.is.stem(componentOf(database))+helperMark+rand.Text()[:8], newPassword()
+	s.as, s.secret = s.is.accountNamePrefix(componentOf(database))+helperMark+rand.Text()[:8], newPassword()
 	who := account(s.as, "localhost")
 	statements := fmt.Sprintf("CREATE USER %s IDENTIFIED BY %s;\n", who, literal(s.secret))
 	for _, right := range rights {
-		statements += fmt.Sprintf("GRANT %s TO %s;\n", s.is.right(right), who)
+		statements += fmt.Sprintf("GRANT %s TO %s;\n", s.is.translatePrivilege(right), who)
 	}
 	drop = func() { _, _ = s.ask(context.WithoutCancel(ctx), "DROP USER IF EXISTS "+who+";") } // Delete drops those that are left
 	if _, err := s.ask(ctx, statements); err != nil {
@@ -62,17 +62,17 @@ func (s server) loadTables(ctx context.Context, database, dir, source string) er
 	if err != nil {
 		return err
 	}
-	settings := forTables
+	settings := createTablesSessionSQL
 	if s.is.isMySQL() {
-		rights, settings = append(rights, toBeLax), laxOnMySQL+forTables
+		rights, settings = append(rights, privilegeForLaxSession), laxOnMySQL+createTablesSessionSQL
 	}
-	s, drop, err := s.helper(ctx, database, append(rights, s.is.allOn(database), "REFERENCES ON *.*")...) // a foreign key may lead to another database
+	s, drop, err := s.helper(ctx, database, append(rights, s.is.allPrivilegesOn(database), "REFERENCES ON *.*")...) // a foreign key may lead to another database
 	if err != nil {
 		return err
 	}
 	defer drop()
 	for _, file := range []string{tablesFile, rowsFile} {
-		if err := s.loadFile(ctx, database, filepath.Join(dir, file), settings, func(line []byte) []byte { return loadable(line, source) }); err != nil {
+		if err := s.loadFile(ctx, database, filepath.Join(dir, file), settings, func(line []byte) []byte { return adaptDumpLine(line, source) }); err != nil {
 			return err
 		}
 	}

@@ -15,8 +15,8 @@ import (
 	"github.com/isonomia-mesh/isonomia/model/types"
 )
 
-// An imported payload has no facts, and a script that is cut between two statements runs without an error. So its files
-// are checked for the signs of completeness that they have.
+// An imported payload has no checksums, and a script that is truncated between two statements runs without an error. So its files are checked for end
+// markers.
 
 // Dump programs, which release 85000fe used for the tables too, save this setting in their first lines and restore it in their last.
 const dumpBegins, dumpEnds = "SET @OLD_SQL_NOTES=", "SET SQL_NOTES=@OLD_SQL_NOTES"
@@ -24,64 +24,64 @@ const dumpBegins, dumpEnds = "SET @OLD_SQL_NOTES=", "SET SQL_NOTES=@OLD_SQL_NOTE
 // endMark is the last line of both scripts in a payload whose definitions name their server.
 const endMark = "DO 'end of dump';\n"
 
-const edgeBytes = 8 << 10
+const headAndTailBytes = 8 << 10
 
-var dumpedServer = regexp.MustCompile(`(?m)^-- Server version\s+(?:5\.5\.5-)?(.*)`)
+var serverVersionPattern = regexp.MustCompile(`(?m)^-- Server version\s+(?:5\.5\.5-)?(.*)`)
 
 // checkArchive returns an error if a script of an imported payload is missing, empty, cut short, or from a newer server.
 func checkArchive(dir string, files []string, d *definitions, onto product) error {
 	from := d.Server
 	for _, file := range files {
-		head, tail, err := edges(filepath.Join(dir, file))
+		head, tail, err := readHeadAndTail(filepath.Join(dir, file))
 		switch {
 		case errors.Is(err, fs.ErrNotExist):
 			return fmt.Errorf("the archive is not complete: it needs %s, or all of %s, %s and %s", plainFile, tablesFile, rowsFile, definitionsFile)
 		case err != nil:
 			return err
-		case len(head) < edgeBytes && len(tokenize(head, "")) == 0 && !strings.Contains(tail, dumpEnds):
+		case len(head) < headAndTailBytes && len(tokenize(head, "")) == 0 && !strings.Contains(tail, dumpEnds):
 			return fmt.Errorf("%s in the archive has no statements: export the database again", file)
 		case strings.Contains(head, dumpBegins) && !strings.Contains(tail, dumpEnds),
 			file == rowsFile && !strings.HasSuffix(strings.TrimSpace(tail), ";"),
 			d.Server != "" && !strings.Contains(tail, endMark):
 			return fmt.Errorf("%s in the archive is truncated: export the database again", file)
 		}
-		if m := dumpedServer.FindStringSubmatch(head); m != nil {
+		if m := serverVersionPattern.FindStringSubmatch(head); m != nil {
 			from = productOf(m[1]).String()
 		}
 	}
-	// An import is the way from one product to the other, and back to an older series.
+	// Imports may cross between MariaDB and MySQL, and go back to an older release series.
 	if !strings.HasPrefix(from, onto.name) || productOf(from).series()[0] == onto.series()[0] {
 		return nil
 	}
 	return types.CheckLoad(from, onto.String())
 }
 
-// edges returns the start and the end of a file.
-func edges(path string) (head, tail string, err error) {
+// readHeadAndTail returns the start and the end of a file.
+func readHeadAndTail(path string) (head, tail string, err error) {
 	f, err := os.Open(path)
 	if err != nil {
 		return "", "", err
 	}
 	defer f.Close()
 	size, err := f.Seek(0, io.SeekEnd)
-	first, errFirst := io.ReadAll(io.NewSectionReader(f, 0, edgeBytes))
-	last, errLast := io.ReadAll(io.NewSectionReader(f, max(0, size-edgeBytes), edgeBytes))
+	first, errFirst := io.ReadAll(io.NewSectionReader(f, 0, headAndTailBytes))
+	last, errLast := io.ReadAll(io.NewSectionReader(f, max(0, size-headAndTailBytes), headAndTailBytes))
 	return string(first), string(last), errors.Join(err, errFirst, errLast)
 }
 
 var (
 	// namesDatabase matches the statements in which a dump program names its database: their start, the name, and the rest.
 	namesDatabase = regexp.MustCompile("^(USE|ALTER DATABASE|CREATE DATABASE /\\*!32312 IF NOT EXISTS\\*/|/\\*!40000 DROP DATABASE IF EXISTS) (`(?:[^`]|``)+`)((?s).*)")
-	// seedsReplica matches what --master-data adds. That needs global rights.
-	seedsReplica = regexp.MustCompile(`^(CHANGE (MASTER|REPLICATION SOURCE) TO |SET GLOBAL gtid_slave_pos)`)
+	// replicaSetupPattern matches what --master-data adds. That needs global rights.
+	replicaSetupPattern = regexp.MustCompile(`^(CHANGE (MASTER|REPLICATION SOURCE) TO |SET GLOBAL gtid_slave_pos)`)
 )
 
-// dumpedDatabase is the first one that a dump names, in its quotes.
+// dumpedDatabase is the quoted name of the first database that a dump mentions.
 type dumpedDatabase string
 
-// unnamed edits a line of a dump, so that what it says of that database applies to the session's. The server refuses what it says of others.
-func (d *dumpedDatabase) unnamed(line []byte) []byte {
-	if seedsReplica.Match(line) {
+// redirectLine edits a line of a dump, so that statements about the dumped database apply to the session's. The server refuses those about others.
+func (d *dumpedDatabase) redirectLine(line []byte) []byte {
+	if replicaSetupPattern.Match(line) {
 		return []byte("\n")
 	}
 	found := namesDatabase.FindSubmatch(line)

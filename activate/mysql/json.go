@@ -14,7 +14,7 @@ import (
 // MySQL keeps JSON in a binary form, and does not always read its own text back: it turns decimals into doubles, dates and
 // binary values into strings, and MySQL 8 gets the last digit of some doubles wrong. Such a document is written as an SQL expression.
 
-// jsonMark stands before and after a document in a row. Both QUOTE and JSON escape it.
+// jsonMark delimits a JSON document in a dumped row. It cannot occur in data, because both QUOTE and JSON escape it.
 const jsonMark = "\x1a"
 
 // jsonPlace is where a value stands in a document.
@@ -115,8 +115,8 @@ func (types jsonTypes) byToken(document string) map[int]string {
 }
 
 var (
-	jsonOpeners = map[string]jsonPlace{"{": inObject, "[": inArray}
-	jsonSigns   = map[string]string{"{": "JSON_OBJECT(", "[": "JSON_ARRAY(", "}": ")", "]": ")", ":": ","}
+	jsonOpeners          = map[string]jsonPlace{"{": inObject, "[": inArray}
+	jsonPunctuationToSQL = map[string]string{"{": "JSON_OBJECT(", "[": "JSON_ARRAY(", "}": ")", "]": ")", ":": ","}
 )
 
 // value returns SQL for a value that the server prints as document.
@@ -152,7 +152,7 @@ func (j *jsonWriter) token(token, typ string) string {
 	if token[0] == '"' {
 		return "JSON_UNQUOTE(_utf8mb4" + literal(token) + ")"
 	}
-	if sql, ok := jsonSigns[token]; ok {
+	if sql, ok := jsonPunctuationToSQL[token]; ok {
 		return sql
 	}
 	sql, _ := jsonNumber(token)

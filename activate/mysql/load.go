@@ -40,14 +40,14 @@ func (m *Module) load(ctx context.Context, in activate.Instance, p activate.Payl
 	if err != nil {
 		return err
 	}
-	want, j := identity(p), &c.journal
+	want, j := payloadIdentity(p), &c.journal
 	if p.Facts != nil && c.whole() && j.Holds == want {
 		return nil
 	}
 	if err := m.Made(in); err != nil {
 		return err
 	}
-	defer c.raise(ctx, largePackets, trustedCreators)()
+	defer c.raiseGlobals(ctx, largePackets, trustedCreators)()
 	c.loading = true
 	if p.Facts != nil && c.whole() && j.Old != nil && j.Was == want && c.has(old) {
 		j.New, j.Next, j.Phase = j.Old, want, toNew
@@ -56,9 +56,9 @@ func (m *Module) load(ctx context.Context, in activate.Instance, p activate.Payl
 			return err
 		}
 		if j.New, err = c.fill(ctx, p); err != nil {
-			remains := c.is.dropped(c.name + fresh)
+			remains := c.is.dropDatabaseSQL(c.name + fresh)
 			if !c.whole() {
-				remains += c.is.dropped(c.name)
+				remains += c.is.dropDatabaseSQL(c.name)
 			}
 			_, dropping := c.ask(context.WithoutCancel(ctx), remains)
 			return errors.Join(err, dropping)
@@ -77,7 +77,7 @@ func (m *Module) load(ctx context.Context, in activate.Instance, p activate.Payl
 	j.Old = nil
 	switch {
 	case c.whole() && j.Phase == toOld && c.isDamaged(ctx):
-		if err := c.planAside(ctx); err != nil {
+		if err := c.prepareSetAside(ctx); err != nil {
 			return err
 		}
 	case c.whole():
@@ -85,7 +85,7 @@ func (m *Module) load(ctx context.Context, in activate.Instance, p activate.Payl
 			return err
 		}
 	case j.Phase == toOld: // the database is absent or incomplete
-		if _, err := c.ask(ctx, c.is.dropped(c.name)); err != nil {
+		if _, err := c.ask(ctx, c.is.dropDatabaseSQL(c.name)); err != nil {
 			return err
 		}
 		j.Phase = fromNew
@@ -113,7 +113,7 @@ func (c *component) fill(ctx context.Context, p activate.Payload) (*definitions,
 	if err := c.endSessions(ctx, name, endWithin); err != nil {
 		return nil, err
 	}
-	_, err := c.ask(ctx, c.is.dropped(name)+c.created(name))
+	_, err := c.ask(ctx, c.is.dropDatabaseSQL(name)+c.created(name))
 	if err != nil {
 		return nil, err
 	}
@@ -125,7 +125,7 @@ func (c *component) fill(ctx context.Context, p activate.Payload) (*definitions,
 	if err != nil {
 		return nil, err
 	}
-	loaded, got, err := c.look(ctx, name)
+	loaded, got, err := c.readIdleDatabase(ctx, name)
 	if err != nil {
 		return nil, err
 	}
@@ -136,7 +136,7 @@ func (c *component) fill(ctx context.Context, p activate.Payload) (*definitions,
 	if err := c.omitViews(p, loaded.definitions.Views); err != nil {
 		return nil, err
 	}
-	off, on := loaded.links()
+	off, on := loaded.relinkStatements()
 	d.Links = on
 	return d, c.relink(ctx, name, off)
 }
@@ -170,7 +170,7 @@ func (c *component) fillWith(ctx context.Context, name string, p activate.Payloa
 				return nil, err
 			}
 		}
-		if err := c.loadFile(ctx, name, filepath.Join(p.Dir, plainFile), forTables, func(line []byte) []byte { return loadable(line, c.name) }); err != nil {
+		if err := c.loadFile(ctx, name, filepath.Join(p.Dir, plainFile), createTablesSessionSQL, func(line []byte) []byte { return adaptDumpLine(line, c.name) }); err != nil {
 			return nil, err
 		}
 		d, err := c.define(ctx, name, name)
@@ -190,7 +190,7 @@ func (c *component) fillWith(ctx context.Context, name string, p activate.Payloa
 	}
 	for _, role := range d.Principals { // the server takes a definer that is no known role for an account
 		if role.Host == "" {
-			if _, err := c.ask(ctx, role.created()); err != nil {
+			if _, err := c.ask(ctx, role.createSQL()); err != nil {
 				return nil, err
 			}
 		}
@@ -198,7 +198,7 @@ func (c *component) fillWith(ctx context.Context, name string, p activate.Payloa
 	if err := d.put(ctx, c.server, name); err != nil {
 		return nil, err
 	}
-	return d, c.runText(ctx, name, d.scriptOf(d.Each, true, c.is.program)) // to be verified; they are withheld
+	return d, c.runText(ctx, name, d.scriptOf(d.Each, true, c.is.wrapStoredProgram)) // to be verified; they are withheld
 }
 
 // Verify compares the database with the payload's facts, unless Load did so and no client has written since.
@@ -210,10 +210,10 @@ func (m *Module) Verify(ctx context.Context, in activate.Instance, p activate.Pa
 	if !c.whole() {
 		return fmt.Errorf("verify database %q: the database is missing or incomplete", c.name)
 	}
-	if p.Facts == nil || c.journal.Holds == identity(p) {
+	if p.Facts == nil || c.journal.Holds == payloadIdentity(p) {
 		return nil
 	}
-	loaded, got, err := c.look(ctx, c.name)
+	loaded, got, err := c.readIdleDatabase(ctx, c.name)
 	if err == nil {
 		d := loaded.definitions
 		err = c.permissions(ctx, c.name, d)

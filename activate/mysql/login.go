@@ -55,7 +55,7 @@ func (c component) logins(ctx context.Context, in activate.Instance) error {
 	var revoked []string
 	for user, password := range wanted {
 		fmt.Fprintf(&b, "CREATE USER IF NOT EXISTS %[1]s;\nALTER USER %[1]s %[2]s ACCOUNT UNLOCK;\nGRANT %[3]s TO %[1]s;\n",
-			account(user, "%"), c.is.identifiedBy(password), c.is.allOn(c.name))
+			account(user, "%"), c.is.identifiedBy(password), c.is.allPrivilegesOn(c.name))
 	}
 	for user, defines := range had {
 		if wanted[user] != nil {

@@ -17,45 +17,45 @@ import (
 )
 
 const (
-	briefWait = 1  // seconds for a lock in a database that is in use
-	longWait  = 60 // seconds for a lock in a database that is stopped
+	liveLockWaitSeconds = 1  // seconds for a lock in a database that is in use
+	idleLockWaitSeconds = 60 // seconds for a lock in a database that is stopped
 
-	maxPolls       = 200 // of a millisecond each, for all the tables of one attempt
-	maxRounds      = 10  // of locking tables that have appeared meanwhile
-	maxMisses      = 10  // of the first table, on MySQL
-	maxAttempts    = 100
-	strictAttempts = 3                // these count DDL anywhere on the server as a change
-	patience       = 20 * time.Second // after it and minAttempts, no attempt begins
-	minAttempts    = 10
-	maxPause       = time.Second
+	maxLockPolls           = 200 // polls of one millisecond each, for all tables of one attempt
+	maxLockRounds          = 10  // rounds of locking tables that were created meanwhile
+	maxMissingTableRetries = 10  // retries when the first table is missing, on MySQL
+	maxAttempts            = 100
+	strictAttempts         = 3                // in these first attempts, DDL anywhere on the server counts as a change
+	lockRetryTimeout       = 20 * time.Second // no attempt begins once this has passed and minAttempts were made
+	minAttempts            = 10
+	maxPause               = time.Second
 )
 
-// moment is a database held still. DESIGN.md has the order of the locks, and the reasons.
-type moment struct {
+// consistentView is a database frozen at one point in time by locks and a transaction. DESIGN.md explains the order of the locks.
+type consistentView struct {
 	snapshot *session // its transaction sees InnoDB's tables, and keeps DDL off them
 	locker   *session // keeps writers off the other tables; nil if there are none
 
-	tables      []table // those of locker first
+	tables      []table // the tables that locker holds come first
 	definitions *definitions
 	structure   string // the script that creates the tables
-	schema      string // the fact
+	schema      string // the value of dbserver.FactSchema
 }
 
-// busyError says why an attempt to hold a database gave way.
+// busyError explains why an attempt to lock a database was abandoned in favour of the application.
 type busyError struct {
-	table string // the next attempt begins with it
+	table string // the next attempt locks this table first
 	why   string
 }
 
 func (e *busyError) Error() string { return activate.ErrBusy.Error() + ": " + e.why }
 func (e *busyError) Unwrap() error { return activate.ErrBusy }
 
-// contended matches the server's errors about a lock that is taken, or an object that has just been dropped or replaced.
-var contended = regexp.MustCompile(`ERROR (1205|1213|1146|1305|1347|1360|1412|1539) `)
+// contentionErrorPattern matches the server's errors about a lock that is taken, or an object that has just been dropped or replaced.
+var contentionErrorPattern = regexp.MustCompile(`ERROR (1205|1213|1146|1305|1347|1360|1412|1539) `)
 
-// gaveWay returns err as a *busyError if the application caused it.
-func gaveWay(err error, tables ...string) error {
-	if err == nil || errors.Is(err, activate.ErrBusy) || !contended.MatchString(err.Error()) {
+// asBusyError returns err as a *busyError if the application caused it.
+func asBusyError(err error, tables ...string) error {
+	if err == nil || errors.Is(err, activate.ErrBusy) || !contentionErrorPattern.MatchString(err.Error()) {
 		return err
 	}
 	if len(tables) == 0 {
@@ -64,12 +64,12 @@ func gaveWay(err error, tables ...string) error {
 	return &busyError{tables[0], fmt.Sprintf("table %.300s is locked or being changed: %v", `"`+strings.Join(tables, `" or "`)+`"`, err)}
 }
 
-// hold holds a database at one moment, until the result is closed. It holds no lock between its attempts.
-func (s server) hold(ctx context.Context, name string, attempts, lockWait int) (*moment, error) {
-	busy, end := &busyError{}, time.Now().Add(patience)
+// openConsistentView freezes a database at one point in time until the result is closed. It holds no lock between its attempts.
+func (s server) openConsistentView(ctx context.Context, name string, attempts, lockWait int) (*consistentView, error) {
+	busy, end := &busyError{}, time.Now().Add(lockRetryTimeout)
 	for n := 1; ; n++ {
-		m, began := &moment{}, time.Now()
-		err := gaveWay(m.take(func() (*session, error) { return s.connect(ctx, name, lockWait) }, busy.table, n <= strictAttempts && n < attempts))
+		m, began := &consistentView{}, time.Now()
+		err := asBusyError(m.tryFreeze(func() (*session, error) { return s.connect(ctx, name, lockWait) }, busy.table, n <= strictAttempts && n < attempts))
 		if err == nil {
 			return m, nil
 		}
@@ -78,14 +78,14 @@ func (s server) hold(ctx context.Context, name string, attempts, lockWait int) (
 			return nil, err
 		}
 		select {
-		case <-time.After(min(time.Since(began), maxPause)): // the application's turn
+		case <-time.After(min(time.Since(began), maxPause)): // let the application run
 		case <-ctx.Done():
 			return nil, errors.Join(context.Cause(ctx), err)
 		}
 	}
 }
 
-func (m *moment) close() {
+func (m *consistentView) close() {
 	for _, q := range []*session{m.locker, m.snapshot} {
 		if q != nil {
 			q.close()
@@ -96,15 +96,15 @@ func (m *moment) close() {
 // ddlCounters shows an object that came and went between two lists of names. It counts for the whole server.
 const ddlCounters = "SHOW GLOBAL STATUS WHERE Variable_name REGEXP '^Com_(drop|rename)_(table|sequence|view|function|procedure|event)$|^Com_create_view$';"
 
-// take makes one attempt. Views, routines, events and new tables cannot be locked, so it reads them before and after the moment.
-func (m *moment) take(connect func() (*session, error), first string, strict bool) (err error) {
+// tryFreeze makes one attempt. Views, routines, events and new tables cannot be locked, so it reads them before and after the moment.
+func (m *consistentView) tryFreeze(connect func() (*session, error), first string, strict bool) (err error) {
 	if m.snapshot, err = connect(); err != nil {
 		return err
 	}
 	q := m.snapshot
 	var counted string
 	var before *definitions
-	if !q.maria { // there the first query after lock fixes the moment
+	if !q.maria { // on MySQL, the first query after locking fixes the transaction's snapshot
 		counted, before = q.text(ddlCounters), q.unlockable()
 	}
 	names, locked, err := m.lock(connect, first)
@@ -118,7 +118,7 @@ func (m *moment) take(connect func() (*session, error), first string, strict boo
 			return &busyError{t.name, fmt.Sprintf("table %q is being replaced", t.name)}
 		}
 		if !t.needsLock && !t.sequence {
-			pin = "SELECT 1 FROM " + t.source() + " LIMIT 1;"
+			pin = "SELECT 1 FROM " + t.fromClause() + " LIMIT 1;"
 		}
 	}
 	if q.maria {
@@ -132,7 +132,7 @@ func (m *moment) take(connect func() (*session, error), first string, strict boo
 	if q.err != nil {
 		return q.err
 	}
-	if name := cmp.Or(oddOne(names, namesBefore), oddOne(names, namesAfter), oddOne(names, m.names())); name != "" {
+	if name := cmp.Or(firstDifferingName(names, namesBefore), firstDifferingName(names, namesAfter), firstDifferingName(names, m.names())); name != "" {
 		return &busyError{name, fmt.Sprintf("table %q is being created or dropped", name)}
 	}
 	if !quiet || !reflect.DeepEqual(before, m.definitions) {
@@ -143,7 +143,7 @@ func (m *moment) take(connect func() (*session, error), first string, strict boo
 }
 
 // names returns the tables and views that were read. information_schema skips those that are locked, with a mere warning.
-func (m *moment) names() (all []string) {
+func (m *consistentView) names() (all []string) {
 	for _, t := range m.tables {
 		all = append(all, t.name)
 	}
@@ -154,8 +154,8 @@ func (m *moment) names() (all []string) {
 	return all
 }
 
-// oddOne returns a name that only one of two sorted lists has; "" if they are equal.
-func oddOne(a, b []string) string {
+// firstDifferingName returns a name that only one of two sorted lists has; "" if they are equal.
+func firstDifferingName(a, b []string) string {
 	for i := range min(len(a), len(b)) {
 		if a[i] != b[i] {
 			return min(a[i], b[i])
@@ -166,7 +166,7 @@ func oddOne(a, b []string) string {
 }
 
 // lock locks every table, beginning with first. It returns the names of tables and views, and for each table whether locker has it.
-func (m *moment) lock(connect func() (*session, error), first string) (names []string, locked map[string]bool, err error) {
+func (m *consistentView) lock(connect func() (*session, error), first string) (names []string, locked map[string]bool, err error) {
 	q := m.snapshot
 	lister := q
 	if !q.maria { // MySQL keeps the names in InnoDB, so reading them would fix what the transaction sees
@@ -190,7 +190,7 @@ func (m *moment) lock(connect func() (*session, error), first string) (names []s
 			locked[name], clauses = true, append(clauses, identifier(name)+" READ")
 		}
 		if m.locker.text("LOCK TABLES " + strings.Join(clauses, ", ") + ";"); m.locker.err != nil {
-			return nil, nil, gaveWay(m.locker.err, others...)
+			return nil, nil, asBusyError(m.locker.err, others...)
 		}
 	}
 	if locked[first] || views[first] {
@@ -201,13 +201,13 @@ func (m *moment) lock(connect func() (*session, error), first string) (names []s
 	} else if got {
 		locked[first] = false
 	}
-	for round := range maxRounds {
+	for round := range maxLockRounds {
 		names = lister.names()
 		missing := slices.DeleteFunc(slices.Clone(names), func(name string) bool { _, held := locked[name]; return held || views[name] })
 		if len(missing) == 0 {
 			break
 		}
-		got, err := q.open(missing, round == 0 && first == "")
+		got, err := q.lockMetadata(missing, round == 0 && first == "")
 		if err != nil {
 			return nil, nil, err
 		}
@@ -222,14 +222,14 @@ func (m *moment) lock(connect func() (*session, error), first string) (names []s
 // comes and goes is what stops an application that swaps tables without a pause.
 func (q *session) begin(connect func() (*session, error), first string) (got bool, err error) {
 	for n := 0; ; n++ {
-		if q.text("START TRANSACTION;"); first == "" || n == maxMisses {
+		if q.text("START TRANSACTION;"); first == "" || n == maxMissingTableRetries {
 			return false, q.err
 		}
-		opened, err := q.open([]string{first}, true)
+		opened, err := q.lockMetadata([]string{first}, true)
 		if err == nil || !lacksTable.MatchString(err.Error()) {
 			return len(opened) > 0, err
 		}
-		q.close() // on MySQL a missing table has ended it
+		q.close() // on MySQL, the error about the missing table has ended the session
 		next, err := connect()
 		if err != nil {
 			return false, err
@@ -249,7 +249,7 @@ func (q *session) awaitTables() (views map[string]bool, others []string, err err
 		}
 		there := []string{name}
 		if q.maria { // on MySQL each table that has just been dropped would end the attempt
-			if there, err = q.open(there, true); err != nil {
+			if there, err = q.lockMetadata(there, true); err != nil {
 				return nil, nil, err
 			}
 		}
@@ -257,36 +257,36 @@ func (q *session) awaitTables() (views map[string]bool, others []string, err err
 			others = append(others, there...)
 		}
 	}
-	if !q.maria && len(others) > 1 { // there LOCK TABLES waits for whole transactions, and wins a deadlock with them
+	if !q.maria && len(others) > 1 { // on MySQL, LOCK TABLES waits for whole transactions, and aborts them in a deadlock
 		for _, name := range others {
 			if q.text("LOCK TABLES " + identifier(name) + " READ; UNLOCK TABLES;"); q.err != nil {
-				return nil, nil, gaveWay(q.err, name)
+				return nil, nil, asBusyError(q.err, name)
 			}
 		}
 	}
 	return views, others, q.err
 }
 
-// open takes the metadata locks of tables until the transaction ends, and returns those that exist. On MariaDB it polls, except
-// that it may queue for the first. So it is in no cycle, for which the server might roll back a transaction of the application.
-func (q *session) open(tables []string, queue bool) (opened []string, err error) {
+// lockMetadata takes the metadata locks of tables until the transaction ends, and returns the tables that exist. On MariaDB it polls, and queues at
+// most for the first table. So it causes no deadlock, in which the server might roll back an application's transaction.
+func (q *session) lockMetadata(tables []string, queue bool) (opened []string, err error) {
 	if !q.maria {
-		return tables, q.openAfterScout(tables, queue)
+		return tables, q.lockMetadataOnMySQL(tables, queue)
 	}
 	var scripts []string
 	for i, name := range tables {
-		script := touch(name)
+		script := metadataLockSQL(name)
 		if i > 0 || !queue {
 			script = fmt.Sprintf(`poll: LOOP BEGIN
 				DECLARE EXIT HANDLER FOR 1205 IF (@polls := IFNULL(@polls, 0) + 1) > %d THEN RESIGNAL; ELSE DO SLEEP(0.001); END IF;
-				SET STATEMENT lock_wait_timeout = 0 FOR %s LEAVE poll; END; END LOOP;`, maxPolls, script)
+				SET STATEMENT lock_wait_timeout = 0 FOR %s LEAVE poll; END; END LOOP;`, maxLockPolls, script)
 		}
-		scripts = append(scripts, compound("DECLARE EXIT HANDLER FOR 1146 SELECT 'gone'; "+script))
+		scripts = append(scripts, compoundStatementSQL("DECLARE EXIT HANDLER FOR 1146 SELECT 'gone'; "+script))
 	}
-	answers := q.each(scripts...)
+	answers := q.runScripts(scripts...)
 	for i, name := range tables {
 		if i == len(answers) {
-			return nil, gaveWay(q.err, name)
+			return nil, asBusyError(q.err, name)
 		}
 		if answers[i] == "" {
 			opened = append(opened, name)
@@ -295,25 +295,26 @@ func (q *session) open(tables []string, queue bool) (opened []string, err error)
 	return opened, nil
 }
 
-// openAfterScout is open for MySQL, which cannot poll. The scout queues for each table instead: it holds nothing, so it is in no cycle.
-func (q *session) openAfterScout(tables []string, queue bool) error {
+// lockMetadataOnMySQL is lockMetadata without polling, which MySQL lacks. A second session (scout) waits for each table: it holds no lock, so it
+// cannot deadlock.
+func (q *session) lockMetadataOnMySQL(tables []string, queue bool) error {
 	for i, name := range tables {
 		if i > 0 || !queue {
-			q.scout.text(touch(name))
+			q.scout.text(metadataLockSQL(name))
 			q.fail(q.scout.err)
 		}
-		if q.text(touch(name)); q.err != nil {
-			return gaveWay(q.err, name)
+		if q.text(metadataLockSQL(name)); q.err != nil {
+			return asBusyError(q.err, name)
 		}
 	}
 	return nil
 }
 
-// touch returns a statement that only takes a table's metadata lock.
-func touch(table string) string { return "SELECT 1 FROM " + identifier(table) + " LIMIT 0;" }
+// metadataLockSQL returns a statement that only takes a table's metadata lock.
+func metadataLockSQL(table string) string { return "SELECT 1 FROM " + identifier(table) + " LIMIT 0;" }
 
-// describeTables asks the session that holds each table for its definition. Another could queue behind a writer that waits for that one.
-func (m *moment) describeTables() error {
+// describeTables reads each table's definition in the session that locks it. Another session could queue behind a writer that waits for that lock.
+func (m *consistentView) describeTables() error {
 	var sequences, tables strings.Builder // a column's default may use a sequence
 	for i := range m.tables {
 		t, q, b := &m.tables[i], m.snapshot, &tables
@@ -323,26 +324,26 @@ func (m *moment) describeTables() error {
 			b = &sequences
 		}
 		if t.create = q.showTable(*t); q.err != nil {
-			return gaveWay(q.err, t.name)
+			return asBusyError(q.err, t.name)
 		}
-		b.WriteString(t.room() + t.create + ";\n")
+		b.WriteString(t.heapSizeSQL() + t.create + ";\n")
 	}
-	m.structure = forTables + sequences.String() + tables.String()
+	m.structure = createTablesSessionSQL + sequences.String() + tables.String()
 	return m.snapshot.err
 }
 
 // read writes all rows to w as statements, and returns the facts except the grants. If w is nil, it only computes the facts.
-func (m *moment) read(w io.Writer) (map[string]string, error) {
-	r := m.snapshot.last(script(m.tables, false, w != nil))
-	if m.locker != nil { // it ends after its tables, and their writers go on
-		r = io.MultiReader(m.locker.last(script(m.tables, true, w != nil)), r)
+func (m *consistentView) read(w io.Writer) (map[string]string, error) {
+	r := m.snapshot.runFinalScript(script(m.tables, false, w != nil))
+	if m.locker != nil { // the locking session ends after its tables are read, so that their writers can continue
+		r = io.MultiReader(m.locker.runFinalScript(script(m.tables, true, w != nil)), r)
 	}
 	facts, err := statements(r, cmp.Or(w, io.Discard), m.tables, w != nil)
 	if m.locker != nil {
 		err = errors.Join(err, m.locker.wait())
 	}
 	if err := errors.Join(err, m.snapshot.wait()); err != nil {
-		return nil, gaveWay(err)
+		return nil, asBusyError(err)
 	}
 	d := m.definitions
 	for _, t := range m.tables {
@@ -354,15 +355,15 @@ func (m *moment) read(w io.Writer) (map[string]string, error) {
 	return facts, nil
 }
 
-// look reads a database that no client writes to. The facts lack its grants.
-func (s server) look(ctx context.Context, name string) (*moment, map[string]string, error) {
+// readIdleDatabase reads the definitions and facts (except grants) of a database that no client writes to.
+func (s server) readIdleDatabase(ctx context.Context, name string) (*consistentView, map[string]string, error) {
 	s, drop, err := s.reader(ctx, name)
 	if err != nil {
 		return nil, nil, err
 	}
 	defer drop()
-	defer s.packets(ctx)()
-	m, err := s.hold(ctx, name, 1, longWait)
+	defer s.allowLargePackets(ctx)()
+	m, err := s.openConsistentView(ctx, name, 1, idleLockWaitSeconds)
 	if err != nil {
 		return nil, nil, err
 	}

@@ -34,7 +34,7 @@ func (d *daemon) awaitStatement(t *testing.T, statement string) {
 // application opens a session of the administrator.
 func (d *daemon) application(t *testing.T, database string) *session {
 	t.Helper()
-	q, err := serverOf(d.settings()).connect(t.Context(), database, longWait)
+	q, err := serverOf(d.settings()).connect(t.Context(), database, idleLockWaitSeconds)
 	succeed(t, err)
 	t.Cleanup(q.close)
 	return q
@@ -61,7 +61,7 @@ func givesWay(t *testing.T, d *daemon) {
 	s, app := serverOf(d.settings()), d.application(t, "busy")
 	for _, name := range []string{"b", "c"} {
 		app.text("LOCK TABLES " + name + " WRITE;")
-		if _, err := s.hold(t.Context(), "busy", 2, briefWait); !errors.Is(err, activate.ErrBusy) || !strings.Contains(err.Error(), `table "`+name+`"`) {
+		if _, err := s.openConsistentView(t.Context(), "busy", 2, liveLockWaitSeconds); !errors.Is(err, activate.ErrBusy) || !strings.Contains(err.Error(), `table "`+name+`"`) {
 			t.Fatalf("while %s is locked: %v", name, err)
 		}
 	}
@@ -70,12 +70,12 @@ func givesWay(t *testing.T, d *daemon) {
 	q.scout = d.application(t, "busy")
 	q.scout.text("SET lock_wait_timeout = 1;")
 	q.text("SET lock_wait_timeout = 3600; BEGIN;")
-	if _, err := q.open([]string{"a", "b"}, true); !errors.Is(err, activate.ErrBusy) || !strings.Contains(err.Error(), `table "b"`) {
+	if _, err := q.lockMetadata([]string{"a", "b"}, true); !errors.Is(err, activate.ErrBusy) || !strings.Contains(err.Error(), `table "b"`) {
 		t.Fatalf("with a, and without b: %v", err)
 	}
 	q.close()
 	app.text("UNLOCK TABLES; TRUNCATE a; LOCK TABLES beside.t WRITE;")
-	at, err := s.hold(t.Context(), "busy", 1, longWait)
+	at, err := s.openConsistentView(t.Context(), "busy", 1, idleLockWaitSeconds)
 	succeed(t, err)
 	defer at.close()
 	app.text("UNLOCK TABLES; INSERT INTO a VALUES (1); TRUNCATE beside.t;") // neither has to wait
@@ -94,7 +94,7 @@ func noDeadlock(t *testing.T, d *daemon) {
 	app, held := d.application(t, "crossed"), make(chan error, 1)
 	app.text("BEGIN; INSERT INTO two VALUES (1);")
 	go func() {
-		at, err := serverOf(d.settings()).hold(t.Context(), "crossed", 1, longWait)
+		at, err := serverOf(d.settings()).openConsistentView(t.Context(), "crossed", 1, idleLockWaitSeconds)
 		if err == nil {
 			at.close()
 		}

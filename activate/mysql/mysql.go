@@ -126,7 +126,7 @@ func (m *Module) create(ctx context.Context, in activate.Instance, c *component)
 		err = c.endSessions(ctx, c.name, in.Spec.StopGrace())
 	}
 	if err == nil {
-		_, err = c.ask(ctx, c.is.dropped(c.name)+c.created(c.name))
+		_, err = c.ask(ctx, c.is.dropDatabaseSQL(c.name)+c.created(c.name))
 	}
 	if err == nil {
 		err = registry.LoadFirst(in, migration.MySQL, func(r io.Reader) error { return c.runFile(ctx, in, r) })
@@ -141,7 +141,7 @@ func (m *Module) create(ctx context.Context, in activate.Instance, c *component)
 		err = c.endSessions(ctx, c.name, in.Spec.StopGrace())
 	}
 	if err == nil {
-		_, err = c.ask(ctx, c.is.dropped(c.name+making))
+		_, err = c.ask(ctx, c.is.dropDatabaseSQL(c.name+making))
 	}
 	return err
 }
@@ -268,8 +268,8 @@ func (m *Module) Delete(ctx context.Context, in activate.Instance) error {
 		if err != nil {
 			return err
 		}
-		accounts := account(c.is.stem(c.name)+ownerEnd, "localhost")
-		helpers, err := c.ask(ctx, fmt.Sprintf("SELECT JSON_ARRAY(User) FROM mysql.user WHERE INSTR(User, %s) = 1;", literal(c.is.stem(c.name)+helperMark)))
+		accounts := account(c.is.accountNamePrefix(c.name)+ownerEnd, "localhost")
+		helpers, err := c.ask(ctx, fmt.Sprintf("SELECT JSON_ARRAY(User) FROM mysql.user WHERE INSTR(User, %s) = 1;", literal(c.is.accountNamePrefix(c.name)+helperMark)))
 		if err != nil {
 			return err
 		}
@@ -279,8 +279,8 @@ func (m *Module) Delete(ctx context.Context, in activate.Instance) error {
 		for user := range logins {
 			accounts += ", " + account(user, "%")
 		}
-		_, err = c.ask(ctx, fmt.Sprintf("CREATE DATABASE IF NOT EXISTS %s;\n", identifier(c.name+making))+c.is.dropped(c.name+fresh)+c.is.dropped(c.name+old)+c.is.dropped(c.name)+forget(c.name)+
-			c.is.dropped(c.name+loading)+c.is.dropped(c.name+marker)+c.is.dropped(c.name+making)+fmt.Sprintf("DROP USER IF EXISTS %s;\n", accounts))
+		_, err = c.ask(ctx, fmt.Sprintf("CREATE DATABASE IF NOT EXISTS %s;\n", identifier(c.name+making))+c.is.dropDatabaseSQL(c.name+fresh)+c.is.dropDatabaseSQL(c.name+old)+c.is.dropDatabaseSQL(c.name)+forget(c.name)+
+			c.is.dropDatabaseSQL(c.name+loading)+c.is.dropDatabaseSQL(c.name+marker)+c.is.dropDatabaseSQL(c.name+making)+fmt.Sprintf("DROP USER IF EXISTS %s;\n", accounts))
 		if err != nil {
 			return fmt.Errorf("drop database %q: %w", c.name, err)
 		}

@@ -87,11 +87,11 @@ func twoAgents(t *testing.T, d *daemon) {
 	if _, err := one.ask(t.Context(), "SET GLOBAL max_allowed_packet = 16777216;"); err != nil {
 		t.Fatal(err)
 	}
-	first, second := one.packets(t.Context()), other.packets(t.Context())
+	first, second := one.allowLargePackets(t.Context()), other.allowLargePackets(t.Context())
 	first()
 	limitIs("during the other agent's load", strconv.Itoa(maxPacket))
 	second()
-	one.packets(t.Context())()
+	one.allowLargePackets(t.Context())()
 	limitIs("after a load alone", "16777216")
 }
 
@@ -104,7 +104,7 @@ func largeValue(t *testing.T, d *daemon) {
 	}
 	var out bytes.Buffer
 	read := func() (map[string]string, error) {
-		at, err := s.hold(t.Context(), "large_value", 1, longWait)
+		at, err := s.openConsistentView(t.Context(), "large_value", 1, idleLockWaitSeconds)
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -117,8 +117,8 @@ func largeValue(t *testing.T, d *daemon) {
 
 	cancelled, cancel := context.WithCancel(t.Context())
 	cancel()
-	defer s.packets(cancelled)()
-	defer s.packets(t.Context())()
+	defer s.allowLargePackets(cancelled)()
+	defer s.allowLargePackets(t.Context())()
 	out.Reset()
 	sum := byProduct("133922607300571879", "617808005096939706") // as in snapshots of earlier releases
 	if facts, err := read(); err != nil || out.Len() < 9000000 || facts["data.t"] != sum {
@@ -128,7 +128,7 @@ func largeValue(t *testing.T, d *daemon) {
 
 // define is like sql, for triggers and functions, which a server with a binary log refuses to a service.
 func (d *daemon) define(ctx context.Context, in activate.Instance, statements string) error {
-	defer serverOf(in.Settings).raise(ctx, trustedCreators)()
+	defer serverOf(in.Settings).raiseGlobals(ctx, trustedCreators)()
 	_, err := d.sql(ctx, in, statements)
 	return err
 }
@@ -576,7 +576,7 @@ func adopted(t *testing.T, d *daemon) {
 		t.Fatal(err)
 	}
 	comment := func() string {
-		rows, err := s.ask(t.Context(), "SELECT JSON_ARRAY("+markComment+") FROM information_schema.SCHEMATA WHERE SCHEMA_NAME = 'adopted';")
+		rows, err := s.ask(t.Context(), "SELECT JSON_ARRAY("+markCommentSQL+") FROM information_schema.SCHEMATA WHERE SCHEMA_NAME = 'adopted';")
 		if err != nil || len(rows) != 1 {
 			t.Fatal(rows, err)
 		}

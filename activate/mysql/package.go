@@ -21,21 +21,21 @@ import (
 // accessDenied matches the server's errors for missing rights.
 var accessDenied = regexp.MustCompile(`ERROR (1044|1045|1095|1142|1143|1227|1370|1410|1419|1698) `)
 
-// trustedPackages lets a package create triggers and functions under a binary log of any format.
-var trustedPackages = global{trustedCreators.name, 1, "@@GLOBAL.log_bin"}
+// trustPackageRoutines lets a package create triggers and functions under a binary log of any format.
+var trustPackageRoutines = globalVariable{trustedCreators.name, 1, "@@GLOBAL.log_bin"}
 
-// runFile runs the text of a package's SQL file. If it is confined, that is a session of NAME.owner.
+// runFile runs a package's SQL file. With ConfinedSQL, it runs as the database's owner account (NAME.owner).
 func (c *component) runFile(ctx context.Context, in activate.Instance, text io.Reader) error {
 	if !in.ConfinedSQL {
 		return c.run(ctx, c.name, text)
 	}
-	defer c.raise(ctx, largePackets, trustedPackages)()
+	defer c.raiseGlobals(ctx, largePackets, trustPackageRoutines)()
 	err := c.asOwner(ctx, c.name, c.name, func(own server) error {
-		// As a definer the owner needs a lasting grant, which is withheld like all others.
+		// The owner account is a definer, so it needs a permanent grant. Like all grants, that one is disabled while the service is stopped.
 		who := account(own.as, "localhost")
-		lend := fmt.Sprintf("GRANT %s TO %s;\nGRANT %s TO %[2]s WITH GRANT OPTION;\n", c.is.allOn(c.name+suffix), who, c.is.allOn(c.name))
-		back := fmt.Sprintf("REVOKE GRANT OPTION ON %s FROM %s;\n", c.is.within(c.name), who)
-		if c.is.isMySQL() { // to drop what the administrator has defined
+		lend := fmt.Sprintf("GRANT %s TO %s;\nGRANT %s TO %[2]s WITH GRANT OPTION;\n", c.is.allPrivilegesOn(c.name+suffix), who, c.is.allPrivilegesOn(c.name))
+		back := fmt.Sprintf("REVOKE GRANT OPTION ON %s FROM %s;\n", c.is.grantScope(c.name), who)
+		if c.is.isMySQL() { // MySQL requires SYSTEM_USER to drop objects that the administrator has defined
 			lend, back = lend+"GRANT SYSTEM_USER ON *.* TO "+who+";", back+"REVOKE SYSTEM_USER ON *.* FROM "+who+";"
 		}
 		if _, err := c.ask(ctx, lend); err != nil {
@@ -51,15 +51,15 @@ func (c *component) runFile(ctx context.Context, in activate.Instance, text io.R
 	return err
 }
 
-// packageSession feeds a file to the owner's client, and has other accounts run some statements in their turn.
+// packageSession feeds a SQL file to a client of the owner account, and runs some statements, in order, as other accounts.
 type packageSession struct {
 	owner    server
 	database string
-	migrates bool          // the file is a migration
-	key      string        // begins the client's answer to pause
-	feed     *bufio.Writer // the client's stdin
-	paused   chan string   // the answers; closed when the client ends
-	accounts *census       // nil: not asked since the last change
+	migrates bool              // the file is a migration
+	key      string            // marks the client's answer to the query that pause sends
+	feed     *bufio.Writer     // the client's stdin
+	paused   chan string       // receives those answers; closed when the client exits
+	accounts *accountInventory // cached; nil after accounts have changed
 }
 
 func (s *packageSession) run(ctx context.Context, text io.Reader) error {
@@ -79,13 +79,13 @@ func (s *packageSession) run(ctx context.Context, text io.Reader) error {
 	s.feed, s.paused = bufio.NewWriter(feed), make(chan string, 1)
 	ended := make(chan error, 1)
 	go func() { ended <- wait(); stdout.Close() }()
-	go s.listen(out)
+	go s.readPauseAnswers(out)
 	err = s.send(ctx, text)
 	feed.Close()
 	return cmp.Or(<-ended, err)
 }
 
-func (s *packageSession) listen(out io.Reader) {
+func (s *packageSession) readPauseAnswers(out io.Reader) {
 	defer close(s.paused)
 	for lines := bufio.NewReader(out); ; {
 		line, _, err := lines.ReadLine()
@@ -115,14 +115,14 @@ func (s *packageSession) send(ctx context.Context, text io.Reader) error {
 	}
 }
 
-var setsVariable = syntax(`^~SET (@@|SQL_MODE)`)
+var setsVariable = compileSQLPattern(`^~SET (@@|SQL_MODE)`)
 
-// route has a piece run by the account that is to run it.
+// route sends a statement to the account that must run it: the owner, the administrator or a helper account.
 func (s *packageSession) route(ctx context.Context, p piece, delimiter string) error {
-	changed, delegable := p.delegable(s.database)
+	changed, delegable := p.mayRunAsAdmin(s.database)
 	definer := namesDefiner.FindStringSubmatchIndex(p.bare)
 	if s.accounts == nil && (len(changed) > 0 || definer != nil) {
-		found, err := s.owner.census(ctx, s.database)
+		found, err := s.owner.listAccounts(ctx, s.database)
 		if err != nil {
 			return err
 		}
@@ -136,21 +136,21 @@ func (s *packageSession) route(ctx context.Context, p piece, delimiter string) e
 		if definer[6] >= 0 {
 			host = unquoted(p.text[definer[6]:definer[7]])
 		}
-		if s.accounts.exists[account(user, host)] && s.accounts.isOwn(user) && !isModuleAccount(user) {
-			return s.define(ctx, p, delimiter)
+		if s.accounts.exists[account(user, host)] && s.accounts.affectsOnlyThisDatabase(user) && !isModuleAccount(user) {
+			return s.createWithDefiner(ctx, p, delimiter)
 		}
 		p.text = p.text[:definer[2]] + "CURRENT_USER " + p.text[definer[3]:]
 	case setsVariable.MatchString(p.bare):
-		p.text = string(s.owner.is.fromDump([]byte(p.text)))
-	case view != nil: // it would keep its definer, which only an administrator may
+		p.text = string(s.owner.is.rewriteDumpSettings([]byte(p.text)))
+	case view != nil: // the view would keep its old definer, which only an administrator may set
 		p.text = p.text[:view[2]] + "DEFINER = CURRENT_USER " + p.text[view[2]:]
 	}
 	_, err := s.feed.WriteString(p.text + p.end)
 	return err
 }
 
-// pause takes the place of p, on as many lines. It waits for the earlier statements and commits them, as p would. It
-// returns a statement that gives another session the settings that a definition keeps.
+// pause replaces p with a query of as many lines, which waits for the earlier statements and commits them, as p would. It returns a SET statement
+// that gives another session the settings which a stored definition records.
 func (s *packageSession) pause(p piece, delimiter string) (settings string, err error) {
 	fmt.Fprintf(s.feed, "%sCOMMIT %s SELECT CONCAT('%sSET sql_mode = ', QUOTE(@@sql_mode), ', time_zone = ', QUOTE(@@time_zone), "+
 		"', character_set_client = ', @@character_set_client, ', collation_connection = ', @@collation_connection) LIMIT 1 %[2]s\n",
@@ -165,28 +165,28 @@ func (s *packageSession) pause(p piece, delimiter string) (settings string, err 
 	return settings, nil
 }
 
-// lockPatience keeps another session from waiting for ever for a table that the file has locked.
-const lockPatience = "lock_wait_timeout = 60"
+// lockTimeoutSetting keeps another session from waiting for ever for a table that the file has locked.
+const lockTimeoutSetting = "lock_wait_timeout = 60"
 
 func (s *packageSession) manageAccounts(ctx context.Context, p piece, delimiter string, changed []string) error {
 	if _, err := s.pause(p, delimiter); err != nil {
 		return err
 	}
 	for _, user := range changed {
-		if !s.accounts.isOwn(user) {
+		if !s.accounts.affectsOnlyThisDatabase(user) {
 			return dbserver.Confined(fmt.Errorf("permission denied to change or grant %q, which is not limited to this database", user), s.database)
 		}
 	}
 	s.accounts = nil
 	c := s.owner.administrator().client(s.database)
-	c.Stdin = strings.NewReader("SET sql_mode = '', " + lockPatience + "; " + p.withoutComments())
+	c.Stdin = strings.NewReader("SET sql_mode = '', " + lockTimeoutSetting + "; " + p.withoutComments())
 	if on := grantsOn.FindString(p.bare); on != "" && s.migrates {
 		return s.withGrantsOf(ctx, p.users(len(on)), func() error { return runner.Run(ctx, c) })
 	}
 	return runner.Run(ctx, c)
 }
 
-// withGrantsOf puts the withheld grants of users in place while change runs. Otherwise the start would undo the change.
+// withGrantsOf enables the users' disabled grants while change runs. Otherwise starting the service would undo the change.
 func (s *packageSession) withGrantsOf(ctx context.Context, users []string, change func() error) error {
 	rows, err := s.owner.ask(ctx, fmt.Sprintf("SELECT JSON_ARRAY(User) FROM %s WHERE %s = %s;", databaseGrants, plain("Db"), literal(s.database+suffix)))
 	if err != nil {
@@ -205,18 +205,18 @@ func (s *packageSession) withGrantsOf(ctx context.Context, users []string, chang
 	return errors.Join(err, hiding)
 }
 
-// define creates a view or program whose definer is one of the database's own accounts.
-func (s *packageSession) define(ctx context.Context, p piece, delimiter string) error {
+// createWithDefiner creates a view or program whose definer is one of the database's own accounts.
+func (s *packageSession) createWithDefiner(ctx context.Context, p piece, delimiter string) error {
 	settings, err := s.pause(p, delimiter)
 	if err != nil {
 		return err
 	}
-	helper, drop, err := s.owner.helper(ctx, s.database, s.owner.is.allOn(s.database), toSetDefiner)
+	helper, drop, err := s.owner.helper(ctx, s.database, s.owner.is.allPrivilegesOn(s.database), privilegeToSetDefiner)
 	if err != nil {
 		return err
 	}
 	defer drop()
 	c := helper.client(s.database)
-	c.Stdin = strings.NewReader(fmt.Sprintf("%s, %s;\nDELIMITER %s\n%s", settings, lockPatience, delimiter, p.text))
+	c.Stdin = strings.NewReader(fmt.Sprintf("%s, %s;\nDELIMITER %s\n%s", settings, lockTimeoutSetting, delimiter, p.text))
 	return runner.Run(ctx, c)
 }

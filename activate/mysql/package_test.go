@@ -129,7 +129,7 @@ func TestDelegable(t *testing.T) {
 	} {
 		p, _ := (&splitter{in: bufio.NewReader(strings.NewReader(text)), delimiter: "$$"}).next()
 		got := no
-		if changed, ok := p.delegable("my_db"); ok {
+		if changed, ok := p.mayRunAsAdmin("my_db"); ok {
 			got = strings.Join(changed, " ")
 		}
 		if got != want || p.text != text {
@@ -146,7 +146,7 @@ func FuzzSplitter(f *testing.F) {
 		for err := error(nil); err == nil; {
 			var p piece
 			p, err = s.next()
-			if _, ok := p.delegable("db"); ok && len(p.withoutComments()) != len(p.bare) {
+			if _, ok := p.mayRunAsAdmin("db"); ok && len(p.withoutComments()) != len(p.bare) {
 				t.Errorf("%q is masked as %q", p.text, p.bare)
 			}
 			joined += p.text + p.end

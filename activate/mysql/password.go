@@ -9,20 +9,20 @@ import (
 	"slices"
 )
 
-// native returns the mysql_native_password hash of a password.
-func native(password []byte) string {
+// nativePasswordHash returns the mysql_native_password hash of a password.
+func nativePasswordHash(password []byte) string {
 	once := sha1.Sum(password)
 	return fmt.Sprintf("*%X", sha1.Sum(once[:]))
 }
 
 const (
-	cryptRounds = 5000
-	cryptSalt   = 20 // bytes; libraries for SHA-crypt cut a salt to 16
+	cryptRounds    = 5000
+	cryptSaltBytes = 20 // bytes; libraries for SHA-crypt cut a salt to 16
 )
 
-// cachingSHA2 returns a caching_sha2_password hash of a password.
-func cachingSHA2(password []byte) string {
-	salt := rand.Text()[:cryptSalt]
+// cachingSHA2Hash returns a caching_sha2_password hash of a password.
+func cachingSHA2Hash(password []byte) string {
+	salt := rand.Text()[:cryptSaltBytes]
 	return fmt.Sprintf("$A$%03X$%s%s", cryptRounds/1000, salt, shaCrypt(password, []byte(salt)))
 }
 

@@ -20,8 +20,8 @@ import (
 	"github.com/isonomia-mesh/isonomia/activate/dbserver"
 )
 
-// identity is equal for payloads of equal states. The facts alone leave out the texts of views and programs.
-func identity(p activate.Payload) string { return dbserver.Digest(p.Facts) + p.Schema }
+// payloadIdentity is equal for payloads with equal data. It adds the schema, because the facts omit the texts of views and routines.
+func payloadIdentity(p activate.Payload) string { return dbserver.Digest(p.Facts) + p.Schema }
 
 // readDefinitions returns a payload's definitions, for a database that will be called name.
 func readDefinitions(dir, name string) (*definitions, error) {
@@ -36,7 +36,7 @@ func readDefinitions(dir, name string) (*definitions, error) {
 	d.Links = nil
 	for i, p := range d.Each {
 		if p = p.movable(); d.Name != "" && d.Name != name {
-			p.Create = []byte(requalified(string(p.Create), p.Mode, d.Name, name))
+			p.Create = []byte(replaceDatabaseName(string(p.Create), p.Mode, d.Name, name))
 		}
 		d.Each[i] = p
 	}
@@ -46,9 +46,9 @@ func readDefinitions(dir, name string) (*definitions, error) {
 // sequenceCall matches the start of a call that names a sequence with its database.
 var sequenceCall = regexp.MustCompile("\\b((?:next|last|set)val\\()(`(?:[^`]|``)*`)\\.")
 
-// loadable edits a line of a dump of the database source; "" is any. Defaults use the sequences beside their table, and the
-// sql_mode of earlier releases and of dump programs becomes lax enough.
-func loadable(line []byte, source string) []byte {
+// adaptDumpLine edits a line of a dump of the database source ("" matches any). It removes the database from sequence names in defaults, and relaxes
+// the sql_mode that earlier releases and dump programs set.
+func adaptDumpLine(line []byte, source string) []byte {
 	switch {
 	case bytes.HasPrefix(line, []byte("  `")):
 		return sequenceCall.ReplaceAllFunc(line, func(call []byte) []byte {
@@ -102,20 +102,20 @@ var (
 	floatDefault = regexp.MustCompile(`(?m)^  (` + namePattern + `) float [^'(\n]*DEFAULT (-?\d[\d.e+-]*)`)
 )
 
-// links returns statements to run before the tables move to another database, and others for afterwards. On MariaDB two things would
+// relinkStatements returns statements to run before the tables move to another database, and others for afterwards. On MariaDB two things would
 // keep pointing to this one: a default that uses its sequence, and a foreign key to a table that does not exist.
-func (m *moment) links() (off, on []string) {
+func (m *consistentView) relinkStatements() (off, on []string) {
 	if !m.snapshot.maria {
 		return nil, nil
 	}
 	names := m.names()
 	for _, t := range m.tables {
 		alter := "ALTER TABLE " + identifier(t.name) + " "
-		for _, f := range floatDefault.FindAllStringSubmatch(t.create, -1) { // each ALTER TABLE rounds them
+		for _, f := range floatDefault.FindAllStringSubmatch(t.create, -1) { // every ALTER TABLE rounds the defaults of FLOAT columns
 			alter += "ALTER " + f[1] + " SET DEFAULT " + f[2] + ", "
 		}
 		for _, c := range t.declared {
-			if local := requalified(c.fallback, "", m.definitions.Name, ""); local != c.fallback {
+			if local := replaceDatabaseName(c.fallback, "", m.definitions.Name, ""); local != c.fallback {
 				column := alter + "ALTER " + identifier(c.name)
 				off, on = append(off, column+" DROP DEFAULT"), append(on, column+" SET DEFAULT ("+local+")")
 			}
@@ -129,32 +129,32 @@ func (m *moment) links() (off, on []string) {
 	return off, on
 }
 
-// relink has a helper run statements of links.
+// relink runs the statements from relinkStatements as a helper account.
 func (s server) relink(ctx context.Context, name string, statements []string) error {
 	if len(statements) == 0 {
 		return nil
 	}
-	s, drop, err := s.helper(ctx, name, s.is.allOn(name))
+	s, drop, err := s.helper(ctx, name, s.is.allPrivilegesOn(name))
 	if err != nil {
 		return err
 	}
 	defer drop()
-	script := forTables + "SET system_versioning_alter_history = KEEP, check_constraint_checks = 0;\n"
+	script := createTablesSessionSQL + "SET system_versioning_alter_history = KEEP, check_constraint_checks = 0;\n"
 	for _, statement := range statements {
 		script += alone(statement)
 	}
 	return s.run(ctx, name, strings.NewReader(script))
 }
 
-// counter matches the next value of a table's AUTO_INCREMENT column.
-var counter = regexp.MustCompile(`(\n\) ENGINE=\w+) AUTO_INCREMENT=\d+`)
+// autoIncrementPattern matches the next value of a table's AUTO_INCREMENT column.
+var autoIncrementPattern = regexp.MustCompile(`(\n\) ENGINE=\w+) AUTO_INCREMENT=\d+`)
 
 // digest returns a hash of all definitions, without counters and grants.
-func (m *moment) digest() string {
+func (m *consistentView) digest() string {
 	d := m.definitions
 	all := map[string]string{"collation": d.Collation, "programs": d.Programs, "events": d.Events}
 	for _, t := range m.tables {
-		all["table "+t.name] = counter.ReplaceAllString(t.create, "$1")
+		all["table "+t.name] = autoIncrementPattern.ReplaceAllString(t.create, "$1")
 	}
 	for _, v := range d.Views {
 		all["view "+v.Name] = v.script(v.statement())
@@ -162,18 +162,18 @@ func (m *moment) digest() string {
 	return dbserver.Digest(all)
 }
 
-// texts returns a hash for each table and view, of what a wrong character set or sql_mode would change in it.
-func (m *moment) texts() map[string]string {
+// definitionHashes returns a hash for each table and view, of what a wrong character set or sql_mode would change in it.
+func (m *consistentView) definitionHashes() map[string]string {
 	all := map[string]string{}
 	add := func(kind, name string, parts ...string) {
 		all[fmt.Sprintf("%s %q", kind, name)] = dbserver.Digest(map[string]string{"": fmt.Sprintf("%q", parts)})
 	}
 	for _, t := range m.tables {
-		add("table", t.name, literals(t.create))
+		add("table", t.name, sortedStringLiterals(t.create))
 	}
 	for _, v := range m.definitions.Views {
 		if !v.Broken && v.Create != nil {
-			add("view", v.Name, literals(string(v.Create)), v.Charset, v.Collation, v.Definer, v.Security, v.Check)
+			add("view", v.Name, sortedStringLiterals(string(v.Create)), v.Charset, v.Collation, v.Definer, v.Security, v.Check)
 		}
 	}
 	return all
@@ -181,12 +181,12 @@ func (m *moment) texts() map[string]string {
 
 // verify compares the definitions of a payload with those that a load has made of them. Another version of the server may
 // print them differently. The fact schema covers what is missing.
-func (d *definitions) verify(loaded *moment) error {
+func (d *definitions) verify(loaded *consistentView) error {
 	if d.Version != loaded.definitions.Version {
 		return nil
 	}
 	var changed []string
-	got := loaded.texts()
+	got := loaded.definitionHashes()
 	for _, name := range slices.Sorted(maps.Keys(got)) {
 		if cmp.Or(d.Texts[name], got[name]) != got[name] {
 			changed = append(changed, name)
@@ -194,10 +194,10 @@ func (d *definitions) verify(loaded *moment) error {
 	}
 	wanted := map[string]bool{}
 	for _, p := range d.Each {
-		wanted[p.essence()] = true
+		wanted[p.comparableText()] = true
 	}
 	for _, p := range loaded.definitions.Each {
-		if d.Each != nil && !wanted[p.essence()] {
+		if d.Each != nil && !wanted[p.comparableText()] {
 			changed = append(changed, p.title)
 		}
 	}
@@ -207,8 +207,9 @@ func (d *definitions) verify(loaded *moment) error {
 	return nil
 }
 
-// essence returns what must be equal after a load. An event's schedule is left out: the server disables one whose time has passed.
-func (p program) essence() string {
+// comparableText returns the parts of a stored program that a load must preserve. It omits an event's schedule, because the server disables past
+// events.
+func (p program) comparableText() string {
 	ts, _ := p.head()
 	from, to := 0, 0
 	if p.Zone != "" {

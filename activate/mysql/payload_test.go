@@ -105,7 +105,7 @@ func TestRequalified(t *testing.T) {
 		"INSERT INTO §.db VALUES (NEXTVAL(§.s), db.n) ON DUPLICATE KEY UPDATE db.n = 1, db.m = 2",
 		"UPDATE §.db, §.t SET a = 1, db.b = 2",
 	} {
-		if got := requalified(strings.ReplaceAll(marked, "§", "db"), "", "db", "to"); got != strings.ReplaceAll(marked, "§", "`to`") {
+		if got := replaceDatabaseName(strings.ReplaceAll(marked, "§", "db"), "", "db", "to"); got != strings.ReplaceAll(marked, "§", "`to`") {
 			t.Errorf("%s became %s", marked, got)
 		}
 	}
@@ -115,9 +115,9 @@ func FuzzStatementText(f *testing.F) {
 	f.Add("CREATE DEFINER=`a`@`b` TRIGGER db.t BEFORE INSERT ON `db` . u FOR EACH ROW SET @a = 'x'")
 	f.Add("CREATE EVENT e ON SCHEDULE AT '1' ON COMPLETION PRESERVE ENABLE DO CALL db.p()")
 	f.Fuzz(func(t *testing.T, s string) {
-		program{Create: definedBy([]byte(s), currentUser), Zone: "SYSTEM"}.movable().essence()
+		program{Create: replaceDefiner([]byte(s), currentUser), Zone: "SYSTEM"}.movable().comparableText()
 		program{Create: []byte(s)}.emptied()
-		if got := requalified(s, "", "db", ""); len(got) > len(s) || !strings.Contains(s, "db") && got != s {
+		if got := replaceDatabaseName(s, "", "db", ""); len(got) > len(s) || !strings.Contains(s, "db") && got != s {
 			t.Errorf("%q became %q", s, got)
 		}
 	})

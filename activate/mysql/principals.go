@@ -9,8 +9,8 @@ import (
 	"strings"
 )
 
-// principal is an account or role whose rights on the database are more than a grant in definitions.Accounts. A role of
-// MariaDB has no host. Privileges is set only for what can be a role.
+// principal is an account or role that has more privileges on the database than definitions.Accounts can record. A MariaDB role has no host.
+// Privileges is set only if the principal can be a role.
 type principal struct {
 	grant
 	Global   []string `json:"global,omitempty"`   // a definer's privileges on all databases
@@ -39,8 +39,8 @@ func definerOf(definer string) grant {
 	return grant{User: definer[:max(at, 0)], Host: definer[at+1:]}
 }
 
-// held is what SHOW GRANTS says of an account or role. That of a role includes the roles that it has.
-type held struct {
+// grantSummary is the parsed result of SHOW GRANTS for an account or role. For a role it includes the roles granted to that role.
+type grantSummary struct {
 	global      []string
 	own         string   // its own privileges on the database
 	elsewhere   []string // other databases on which it has rights
@@ -52,7 +52,7 @@ var (
 	defaultLine = regexp.MustCompile(`^SET DEFAULT ROLE (` + namePattern + `)`)
 )
 
-func (s server) heldBy(ctx context.Context, g grant, database string) (h held, err error) {
+func (s server) readGrants(ctx context.Context, g grant, database string) (h grantSummary, err error) {
 	lines, err := s.texts(ctx, "SHOW GRANTS FOR "+g.grantee())
 	for _, line := range lines {
 		if m := defaultLine.FindStringSubmatch(line); m != nil {
@@ -74,12 +74,12 @@ func (s server) heldBy(ctx context.Context, g grant, database string) (h held, e
 	return h, err
 }
 
-// directory has the server's accounts and roles, each with the roles that it has been granted.
-type directory map[grant][]string
+// accountRoles has the server's accounts and roles, each with the roles that it has been granted.
+type accountRoles map[grant][]string
 
-func (s server) directory(ctx context.Context) (directory, error) {
+func (s server) listAccountRoles(ctx context.Context) (accountRoles, error) {
 	rows, err := s.ask(ctx, "SELECT JSON_ARRAY(User, Host, '') FROM mysql.user UNION ALL "+grantedRoles+";")
-	all := directory{}
+	all := accountRoles{}
 	for _, r := range rows {
 		who := grant{User: r.Text(0), Host: r.Text(1)}
 		all[who] = slices.DeleteFunc(append(all[who], r.Text(2)), func(role string) bool { return role == "" })
@@ -87,10 +87,10 @@ func (s server) directory(ctx context.Context) (directory, error) {
 	return all, err
 }
 
-// principals adds to d the roles with rights on the database, their members, the accounts with rights on its parts, and the
+// addPrincipals adds to d the roles with rights on the database, their members, the accounts with rights on its parts, and the
 // definers with global rights. It notes the rights of definers that a snapshot does not carry.
-func (s server) principals(ctx context.Context, database string, d *definitions) error {
-	known, err := s.directory(ctx)
+func (s server) addPrincipals(ctx context.Context, database string, d *definitions) error {
+	known, err := s.listAccountRoles(ctx)
 	if err != nil {
 		return err
 	}
@@ -123,7 +123,7 @@ func (s server) principals(ctx context.Context, database string, d *definitions)
 			continue
 		}
 		has = slices.DeleteFunc(slices.Sorted(slices.Values(has)), func(role string) bool { return !wanted[s.is.role(role)] || who.User == s.user })
-		p, err := s.principal(ctx, database, d, principal{grant: who, Roles: has})
+		p, err := s.completePrincipal(ctx, database, d, principal{grant: who, Roles: has})
 		if err != nil {
 			return err
 		}
@@ -134,9 +134,9 @@ func (s server) principals(ctx context.Context, database string, d *definitions)
 	return nil
 }
 
-// principal completes p, which has its name and roles.
-func (s server) principal(ctx context.Context, database string, d *definitions, p principal) (principal, error) {
-	h, err := s.heldBy(ctx, p.grant, database)
+// completePrincipal completes p, which has its name and roles.
+func (s server) completePrincipal(ctx context.Context, database string, d *definitions, p principal) (principal, error) {
+	h, err := s.readGrants(ctx, p.grant, database)
 	if err != nil {
 		return p, err
 	}
@@ -167,45 +167,45 @@ func (s server) principal(ctx context.Context, database string, d *definitions, 
 	return p, err
 }
 
-// admit creates the missing principals and gives them their rights, withheld. None of them gains a right outside the database.
-func (d *definitions) admit(ctx context.Context, s server, database string) error {
+// createPrincipals creates the missing accounts and roles, with their grants disabled. None gains a privilege outside the database.
+func (d *definitions) createPrincipals(ctx context.Context, s server, database string) error {
 	if len(d.Principals) == 0 {
 		return nil
 	}
-	known, err := s.directory(ctx)
+	known, err := s.listAccountRoles(ctx)
 	if err != nil {
 		return err
 	}
 	var b strings.Builder
-	now := map[string]held{}
+	now := map[string]grantSummary{}
 	for _, p := range d.Principals {
 		switch _, exists := known[grant{User: p.User, Host: p.Host}]; {
 		case exists:
-			if now[p.grantee()], err = s.heldBy(ctx, p.grant, database); err != nil {
+			if now[p.grantee()], err = s.readGrants(ctx, p.grant, database); err != nil {
 				return err
 			}
-		case p.User == s.user && p.Host == "localhost": // it would take the administrator's place at each login
+		case p.User == s.user && p.Host == "localhost": // creating it would shadow the administrator's account at every login
 			return fmt.Errorf("the account %s, the DEFINER of a view or stored program in the snapshot, does not exist on this server: create the account with the same password and privileges as the administrator account that Isonomia logs in with", p.grantee())
 		default:
-			b.WriteString(p.created())
+			b.WriteString(p.createSQL())
 		}
 		has := now[p.grantee()].global
 		lacks := slices.DeleteFunc(slices.Clone(p.Global), func(right string) bool {
 			return slices.Contains(has, right) || slices.Contains(has, allPrivileges) || !slices.Contains(databasePrivileges, right)
 		})
-		if p.Host == "" { // those of an account are in d.Accounts
+		if p.Host == "" { // an account's privileges are in d.Accounts
 			lacks = append(lacks, p.Privileges)
 		}
 		for _, rights := range lacks {
-			b.WriteString(p.granted(s.is, rights, database))
+			b.WriteString(p.grantSQL(s.is, rights, database))
 		}
 	}
 	for _, p := range d.Principals {
 		for _, role := range p.Roles {
 			switch h := now[s.is.role(role).grantee()]; {
 			case slices.Contains(known[grant{User: p.User, Host: p.Host}], role):
-			case h.global != nil || h.elsewhere != nil || s.is.isMySQL() && len(known[s.is.role(role)]) > 0: // here the role may open more than this database
-				b.WriteString(d.inherited(s.is, p.grant, role, database, map[string]bool{}))
+			case h.global != nil || h.elsewhere != nil || s.is.isMySQL() && len(known[s.is.role(role)]) > 0: // on this server the role may give access beyond this database
+				b.WriteString(d.grantRolePrivilegesSQL(s.is, p.grant, role, database, map[string]bool{}))
 			case s.is.isMySQL():
 				r := s.is.role(role)
 				fmt.Fprintf(&b, "GRANT %s TO %s;\n", r.grantee(), p.grantee())
@@ -217,7 +217,7 @@ func (d *definitions) admit(ctx context.Context, s server, database string) erro
 				if current := now[p.grantee()].defaultRole; role == p.Default && current == "" {
 					fmt.Fprintf(&b, "UPDATE mysql.global_priv SET Priv = JSON_SET(Priv, '$.default_role', %s) WHERE Host = %s AND User = %s;\n", literal(role), literal(p.Host), literal(p.User))
 				} else if role == p.Default && current != role { // an account has only one default role
-					b.WriteString(d.inherited(s.is, p.grant, role, database, map[string]bool{}))
+					b.WriteString(d.grantRolePrivilegesSQL(s.is, p.grant, role, database, map[string]bool{}))
 				}
 			}
 		}
@@ -228,8 +228,8 @@ func (d *definitions) admit(ctx context.Context, s server, database string) erro
 	return err
 }
 
-// created returns the statement that creates a principal. An account whose password is not in the snapshot is locked.
-func (p principal) created() string {
+// createSQL returns the statement that creates a principal. An account whose password is not in the snapshot is locked.
+func (p principal) createSQL() string {
 	switch rest, ok := strings.CutPrefix(p.Create, "CREATE USER "); {
 	case ok:
 		return "CREATE USER IF NOT EXISTS " + rest + ";\n"
@@ -241,22 +241,22 @@ func (p principal) created() string {
 	return "CREATE ROLE IF NOT EXISTS " + p.grantee() + ";\n"
 }
 
-// granted returns a statement that grants privileges on the database, withheld.
-func (g grant) granted(on product, privileges, database string) string {
+// grantSQL returns a statement that grants privileges on the database, disabled until the service starts.
+func (g grant) grantSQL(on product, privileges, database string) string {
 	if privileges == "" {
 		return ""
 	}
-	return "GRANT " + privileges + " ON " + on.within(database+suffix) + " TO " + g.grantee() + ";\n"
+	return "GRANT " + privileges + " ON " + on.grantScope(database+suffix) + " TO " + g.grantee() + ";\n"
 }
 
-// inherited returns statements that grant a member directly what a role may do in the database.
-func (d *definitions) inherited(on product, member grant, role, database string, seen map[string]bool) string {
+// grantRolePrivilegesSQL returns statements that grant a member directly what a role may do in the database.
+func (d *definitions) grantRolePrivilegesSQL(on product, member grant, role, database string, seen map[string]bool) string {
 	at := slices.IndexFunc(d.Principals, func(p principal) bool { return p.grantee() == on.role(role).grantee() })
 	if at < 0 || seen[role] {
 		return ""
 	}
 	seen[role] = true
-	statements := member.granted(on, d.Principals[at].Privileges, database)
+	statements := member.grantSQL(on, d.Principals[at].Privileges, database)
 	for _, table := range slices.Sorted(maps.Keys(partly)) {
 		var merged []string
 		for _, column := range partly[table] {
@@ -268,7 +268,7 @@ func (d *definitions) inherited(on product, member grant, role, database string,
 			table, strings.Join(partly[table][2:], ", "), literal(member.Host), literal(member.User), literal(on.role(role).User), literal(database+suffix), strings.Join(merged, ", "), literal(on.role(role).Host))
 	}
 	for _, inner := range d.Principals[at].Roles {
-		statements += d.inherited(on, member, inner, database, seen)
+		statements += d.grantRolePrivilegesSQL(on, member, inner, database, seen)
 	}
 	return statements
 }

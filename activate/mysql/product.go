@@ -50,10 +50,10 @@ func (p product) atLeast(major, minor int) bool {
 	return slices.Compare(series[:], []int{major, minor}) >= 0
 }
 
-const askProduct = "SELECT JSON_ARRAY(VERSION(), 0 /*!80016 + @@partial_revokes */);\n"
+const productQuery = "SELECT JSON_ARRAY(VERSION(), 0 /*!80016 + @@partial_revokes */);\n"
 
-// productIn reads the answer to askProduct.
-func productIn(r dbserver.Row) product {
+// parseProductRow reads the answer to productQuery.
+func parseProductRow(r dbserver.Row) product {
 	p := productOf(r.Text(0))
 	p.literalGrants = r.Text(1) == "1"
 	return p
@@ -61,14 +61,14 @@ func productIn(r dbserver.Row) product {
 
 var errNoVersion = errors.New("the database server does not report its version")
 
-// product returns what the server is. The server of a component knows that without asking.
+// product returns the server's product and version. It queries the server only if they are not known yet.
 func (s server) product(ctx context.Context) (product, error) {
 	if s.is != (product{}) {
 		return s.is, nil
 	}
-	rows, err := s.ask(ctx, askProduct)
+	rows, err := s.ask(ctx, productQuery)
 	if err != nil || len(rows) != 1 {
 		return product{}, cmp.Or(err, errNoVersion)
 	}
-	return productIn(rows[0]), nil
+	return parseProductRow(rows[0]), nil
 }

@@ -41,7 +41,7 @@ func (q *session) programs(list string) []program {
 		scripts = append(scripts, forKind(r.Text(0), "SHOW CREATE "+r.Text(0)+" "+identifier(r.Text(1))+";\n"))
 	}
 	all := []program{}
-	for i, answer := range q.each(scripts...) {
+	for i, answer := range q.runScripts(scripts...) {
 		kind, name := rows[i].Text(0), rows[i].Text(1)
 		p := program{title: fmt.Sprintf("%s %q", strings.ToLower(kind), name), definer: rows[i].Text(2)}
 		var f []string
@@ -127,7 +127,7 @@ func (d *definitions) script(on product, events bool) string {
 	case d.Each == nil:
 		return d.Programs
 	}
-	return d.scriptOf(d.Each, events, on.program)
+	return d.scriptOf(d.Each, events, on.wrapStoredProgram)
 }
 
 func (d *definitions) scriptOf(programs []program, events bool, wrap func(statement string) string) string {

@@ -34,7 +34,7 @@ func printed(c, typ string) string {
 	case "tinyint", "smallint", "mediumint", "int", "bigint", "decimal", "year":
 		return "IFNULL(CAST(" + c + " AS CHAR), 'NULL')"
 	case "float", "double":
-		return "IFNULL(" + printedDouble(c) + ", 'NULL')"
+		return "IFNULL(" + exactDoubleSQL(c) + ", 'NULL')"
 	case "bit", "enum", "set":
 		return "IFNULL(CAST(" + c + " + 0 AS CHAR), 'NULL')"
 	case "geometry", "point", "linestring", "polygon", "multipoint", "multilinestring", "multipolygon", "geometrycollection", "geomcollection":
@@ -61,7 +61,7 @@ func script(tables []table, locked, rows bool) string {
 		if t.needsLock != locked {
 			continue
 		}
-		from := t.source()
+		from := t.fromClause()
 		if t.sequence {
 			fmt.Fprintf(&b, "SELECT '[', %d, 1, next_not_cached_value FROM %s;\n", i, from)
 			continue
@@ -83,7 +83,7 @@ func script(tables []table, locked, rows bool) string {
 	return b.String()
 }
 
-const forRows = "SET NAMES binary;\n" + lax + "SET SESSION unique_checks = 0 /*M! , check_constraint_checks = 0 */;\n"
+const forRows = "SET NAMES binary;\n" + relaxedSessionSQL + "SET SESSION unique_checks = 0 /*M! , check_constraint_checks = 0 */;\n"
 
 // statements turns the output of script into INSERT statements, and its sums into facts. rows says that the output includes the rows.
 // It sets untyped in the tables.
@@ -171,7 +171,7 @@ func statements(r io.Reader, w io.Writer, tables []table, rows bool) (map[string
 // schema returns a digest of a database's tables, columns, indexes, constraints, triggers and routines. It omits the
 // texts of queries and programs, which the server may reformat. Only the tables and views among names count.
 func (q *session) schema(names []string) string {
-	name, listed := q.database, among("TABLE_NAME", names)+" AND TABLE_SCHEMA"
+	name, listed := q.database, inListSQL("TABLE_NAME", names)+" AND TABLE_SCHEMA"
 	sum := func(kind, columns, from, where string) string {
 		return fmt.Sprintf("SELECT JSON_ARRAY('%s', COUNT(*), CAST(IFNULL(SUM(%s), 0) AS CHAR)) FROM information_schema.%s WHERE %s = %s;\n", kind, hashOf("CONCAT_WS('|', "+columns+")"), from, where, literal(name))
 	}
@@ -180,7 +180,7 @@ func (q *session) schema(names []string) string {
 		sum("tables", "TABLE_NAME, TABLE_TYPE, IF(TABLE_TYPE = 'VIEW', '', CONCAT_WS('|', ENGINE, TABLE_COLLATION, CREATE_OPTIONS LIKE '%partitioned%', TABLE_COMMENT))", "TABLES", listed) +
 		sum("indexes", "TABLE_NAME, INDEX_NAME, NON_UNIQUE, SEQ_IN_INDEX, COLUMN_NAME, SUB_PART, INDEX_TYPE", "STATISTICS", listed) +
 		sum("constraints", "TABLE_NAME, CONSTRAINT_NAME, CONSTRAINT_TYPE", "TABLE_CONSTRAINTS", listed) +
-		sum("triggers", "TRIGGER_NAME, EVENT_OBJECT_TABLE, EVENT_MANIPULATION, ACTION_TIMING, DEFINER, SQL_MODE", "TRIGGERS", among("EVENT_OBJECT_TABLE", names)+" AND EVENT_OBJECT_SCHEMA") +
+		sum("triggers", "TRIGGER_NAME, EVENT_OBJECT_TABLE, EVENT_MANIPULATION, ACTION_TIMING, DEFINER, SQL_MODE", "TRIGGERS", inListSQL("EVENT_OBJECT_TABLE", names)+" AND EVENT_OBJECT_SCHEMA") +
 		sum("routines", "ROUTINE_TYPE, ROUTINE_NAME, DEFINER, SQL_MODE", "ROUTINES", "ROUTINE_SCHEMA"))
 	var all []string // one sum per kind, so that an error shows which kind differs
 	for _, r := range rows {

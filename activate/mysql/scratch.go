@@ -24,10 +24,10 @@ var _ interface {
 
 // TestLoad implements activate.TestLoader.
 func (m *Module) TestLoad(ctx context.Context, in activate.Instance, p activate.Payload, dir string) error {
-	return serveScratch(ctx, in, p.Server, dir, func(ctx context.Context, b blueprint, settings map[string]string) error {
+	return serveScratch(ctx, in, p.Server, dir, func(ctx context.Context, b serverConfig, settings map[string]string) error {
 		in.Settings, in.Known = settings, false
 		err := New(filepath.Join(dir, "marks")).Load(ctx, in, p)
-		if lack := b.lack(err, databaseOf(in), p); lack != "" {
+		if lack := b.missingFeature(err, databaseOf(in), p); lack != "" {
 			return fmt.Errorf("%w: the scratch server (a temporary database server for test restores) lacks %s: %w", activate.ErrUntried, lack, err)
 		}
 		return err
@@ -36,31 +36,31 @@ func (m *Module) TestLoad(ctx context.Context, in activate.Instance, p activate.
 
 // ServeScratch implements activate.StandIn.
 func (m *Module) ServeScratch(ctx context.Context, in activate.Instance, version, dir string, use func(context.Context, map[string]string) error) error {
-	return serveScratch(ctx, in, version, dir, func(ctx context.Context, _ blueprint, settings map[string]string) error { return use(ctx, settings) })
+	return serveScratch(ctx, in, version, dir, func(ctx context.Context, _ serverConfig, settings map[string]string) error { return use(ctx, settings) })
 }
 
-type scratchUse func(ctx context.Context, like blueprint, settings map[string]string) error
+type scratchUse func(ctx context.Context, like serverConfig, settings map[string]string) error
 
 func serveScratch(ctx context.Context, in activate.Instance, version, dir string, use scratchUse) error {
-	like, silent := serverOf(in.Settings).blueprint(ctx)
+	like, silent := serverOf(in.Settings).readConfig(ctx)
 	if silent == nil {
 		if err := types.CheckLoad(version, like.String()); err != nil {
 			return err
 		}
 		return like.serve(ctx, in, dir, use)
 	}
-	// A snapshot matters most when its server is gone. Then the defaults must do, and a failure proves nothing.
+	// A snapshot matters most when its server is gone. So try default settings, although a failure then proves nothing about the snapshot.
 	if version == "" {
 		return fmt.Errorf("%w: a test restore needs to know the database server's version, and the query for the version failed: %w", activate.ErrUntried, silent)
 	}
-	err := blueprint{product: productOf(version), adminHost: "localhost"}.serve(ctx, in, dir, use)
+	err := serverConfig{product: productOf(version), adminHost: "localhost"}.serve(ctx, in, dir, use)
 	if err != nil && !errors.Is(err, activate.ErrUntried) {
 		return fmt.Errorf("%w the restore with the settings of the service's own database server (%w); a test restore with default settings failed, but the snapshot may still be intact: %w", activate.ErrUntried, silent, err)
 	}
 	return err
 }
 
-func (b blueprint) serve(ctx context.Context, in activate.Instance, dir string, use scratchUse) error {
+func (b serverConfig) serve(ctx context.Context, in activate.Instance, dir string, use scratchUse) error {
 	scratch, err := dbserver.NewScratch(dir, nil)
 	if err != nil {
 		return err
@@ -93,7 +93,7 @@ func (p product) scratchOptions() []string {
 }
 
 // install makes the files of a scratch server that will answer as s, and returns the command that runs it.
-func (b blueprint) install(ctx context.Context, scratch *dbserver.Scratch, s server) (runner.Command, error) {
+func (b serverConfig) install(ctx context.Context, scratch *dbserver.Scratch, s server) (runner.Command, error) {
 	if _, err := findClient(s.dirs...); err != nil {
 		return runner.Command{}, err
 	}
@@ -118,7 +118,7 @@ func (b blueprint) install(ctx context.Context, scratch *dbserver.Scratch, s ser
 		return runner.Command{}, fmt.Errorf("create the files of a temporary database server for a test restore (if AppArmor or SELinux confines %s, let it write below %s): %w", program, scratch.Dir, err)
 	}
 	setup := filepath.Join(scratch.Dir, "setup.sql")
-	err = writeSetup(setup, b.setup(s.user, s.password))
+	err = writeSetup(setup, b.initSQL(s.user, s.password))
 	return command(append(slices.Clone(b.options), "--socket="+s.socket, "--pid-file=pid", "--init-file="+setup)...), err
 }
 
@@ -133,7 +133,7 @@ func writeSetup(path, statements string) error {
 }
 
 // serverProgram returns the path of a server of the blueprint's product and series, from the real one's installation if possible.
-func (b blueprint) serverProgram(ctx context.Context, scratch *dbserver.Scratch, dirs []string) (string, error) {
+func (b serverConfig) serverProgram(ctx context.Context, scratch *dbserver.Scratch, dirs []string) (string, error) {
 	name := "mariadbd"
 	if b.isMySQL() {
 		name = "mysqld"
@@ -157,13 +157,13 @@ func (b blueprint) serverProgram(ctx context.Context, scratch *dbserver.Scratch,
 
 var (
 	outOfSpace = regexp.MustCompile(`ERROR (1021|1037|1038|1041|1114|1206) |error 28\b`)
-	// outsideTable matches the options of a table that need more than a server's data directory.
-	outsideTable = regexp.MustCompile("(?im)^\\) .*?(ENCRYPTED`?='?YES|ENCRYPTION='Y'|DATA DIRECTORY|TABLESPACE `[^`]*`|ENGINE=(?:FEDERATED|CONNECT|SPIDER|S3))")
-	cannotMake   = regexp.MustCompile(`ERROR (1|1005|1030|1429|1430|1434|3121|3185|3510) `)
+	// externalStoragePattern matches the options of a table that need more than a server's data directory.
+	externalStoragePattern = regexp.MustCompile("(?im)^\\) .*?(ENCRYPTED`?='?YES|ENCRYPTION='Y'|DATA DIRECTORY|TABLESPACE `[^`]*`|ENGINE=(?:FEDERATED|CONNECT|SPIDER|S3))")
+	createFailedPattern    = regexp.MustCompile(`ERROR (1|1005|1030|1429|1430|1434|3121|3185|3510) `)
 )
 
-// lack names what the real server has and the scratch server has not, if that explains the error of a load; otherwise "".
-func (b blueprint) lack(err error, database string, p activate.Payload) string {
+// missingFeature names what the real server has and the scratch server has not, if that explains the error of a load; otherwise "".
+func (b serverConfig) missingFeature(err error, database string, p activate.Payload) string {
 	var failed *runner.Error
 	if !errors.As(err, &failed) {
 		return ""
@@ -178,7 +178,7 @@ func (b blueprint) lack(err error, database string, p activate.Payload) string {
 		}
 	}
 	tables, _ := os.ReadFile(filepath.Join(p.Dir, tablesFile)) // an imported dump has no such file
-	if option := outsideTable.FindSubmatch(tables); option != nil && cannotMake.MatchString(failed.Stderr) {
+	if option := externalStoragePattern.FindSubmatch(tables); option != nil && createFailedPattern.MatchString(failed.Stderr) {
 		return fmt.Sprintf("support for tables with %s", option[1])
 	}
 	return ""

@@ -22,7 +22,7 @@ func TestScratch_Long(t *testing.T) {
 		succeed(t, err)
 		return strings.Join(lines, "\n")
 	}
-	ask(blueprint{adminHost: "%", zones: []string{"Europe/Oslo"}}.setup("admin", password))
+	ask(serverConfig{adminHost: "%", zones: []string{"Europe/Oslo"}}.initSQL("admin", password))
 	in.Settings["mysqlUsername"] = "admin"
 	succeed(t, m.Start(t.Context(), in))
 	wide := ""
@@ -61,7 +61,7 @@ func TestScratch_Long(t *testing.T) {
 
 func TestLack(t *testing.T) {
 	t.Parallel()
-	b, p := blueprint{databases: []string{"shop", "shop.old", "stock"}}, activate.Payload{Dir: t.TempDir()}
+	b, p := serverConfig{databases: []string{"shop", "shop.old", "stock"}}, activate.Payload{Dir: t.TempDir()}
 	if err := os.WriteFile(filepath.Join(p.Dir, tablesFile), []byte("CREATE TABLE t (\n a INT\n) ENGINE=InnoDB ENCRYPTION='Y';\n"), 0o600); err != nil {
 		t.Fatal(err)
 	}
@@ -73,7 +73,7 @@ func TestLack(t *testing.T) {
 		"ERROR 1146 (42S02) at line 3: Table 'gone.t' doesn't exist":       "",
 		"ERROR 1064 (42000) at line 9: You have an error in your SQL":      "",
 	} {
-		if got := b.lack(&runner.Error{Stderr: said}, "shop", p); !strings.Contains(got, want) || want == "" && got != "" {
+		if got := b.missingFeature(&runner.Error{Stderr: said}, "shop", p); !strings.Contains(got, want) || want == "" && got != "" {
 			t.Errorf("%s: %q, want %q", said, got, want)
 		}
 	}

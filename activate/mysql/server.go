@@ -54,7 +54,7 @@ func (s server) administrator() server {
 // batch is the client for scripts. It sends no files, and in binary mode it runs no commands of its own, whatever a script or a server says.
 func (s server) batch(args ...string) runner.Command {
 	client, _ := findClient(s.dirs...) // running it says that it is missing
-	common := []string{"--batch", "--binary-mode", "--local-infile=0", "--connect-timeout=10", "--init-command=" + unhurried, "--max-allowed-packet=1G"}
+	common := []string{"--batch", "--binary-mode", "--local-infile=0", "--connect-timeout=10", "--init-command=" + disableTimeoutsSQL, "--max-allowed-packet=1G"}
 	return s.command(client.name, slices.Concat(common, client.script, args)...)
 }
 
@@ -98,7 +98,7 @@ func (s server) client(database string, args ...string) runner.Command {
 
 // run runs statements from r in database; any error ends them.
 func (s server) run(ctx context.Context, database string, r io.Reader, args ...string) error {
-	defer s.raise(ctx, largePackets, trustedCreators)()
+	defer s.raiseGlobals(ctx, largePackets, trustedCreators)()
 	c := s.client(database, args...)
 	c.Stdin = r
 	return runner.Run(ctx, c)

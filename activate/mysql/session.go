@@ -16,12 +16,12 @@ import (
 	"github.com/isonomia-mesh/isonomia/activate/runner"
 )
 
-// session is a client that keeps its transaction and locks between questions. A statement that fails ends it. Its
-// methods then return zero values, and err says why.
+// session is a client process that keeps its transaction and locks between queries. A failed statement ends it: its methods then return zero values,
+// and err has the reason.
 type session struct {
 	database string
-	maria    bool     // the server runs compound statements, and can ask for a lock without waiting
-	scout    *session // on MySQL, while tables are opened: see openAfterScout
+	maria    bool     // true for MariaDB, which has compound statements, and can try a lock without waiting
+	scout    *session // a second session that waits for locks on MySQL; see lockMetadataOnMySQL
 	err      error
 
 	in    io.WriteCloser
@@ -31,10 +31,10 @@ type session struct {
 	close func()
 }
 
-const maxAnswers = 64 << 20 // bytes in reply to one question
+const maxAnswerBytes = 64 << 20
 
-// forReading overrides the server's settings that would change what a session sees or prints.
-const forReading = `SET SESSION sql_mode = '', time_zone = '+00:00', autocommit = 1, sql_quote_show_create = 1, sql_big_selects = 1,
+// readSessionSQL overrides the server's settings that would change what a session sees or prints.
+const readSessionSQL = `SET SESSION sql_mode = '', time_zone = '+00:00', autocommit = 1, sql_quote_show_create = 1, sql_big_selects = 1,
 	sql_select_limit = 18446744073709551615, wait_timeout = 86400, net_write_timeout = 86400, character_set_results = binary;
 SET SESSION TRANSACTION ISOLATION LEVEL REPEATABLE READ;
 `
@@ -63,7 +63,7 @@ func (s server) connect(ctx context.Context, database string, lockWait int) (*se
 	q := &session{database: database, in: in, out: bufio.NewReader(out), mark: rand.Text()}
 	q.wait = sync.OnceValue(func() error { in.Close(); out.Close(); return wait() })
 	q.close = func() { _ = q.wait(); cancel() }
-	q.maria = q.text(fmt.Sprintf("%sSET SESSION lock_wait_timeout = %d;\nSELECT 0 /*M! + 1 */;", forReading, lockWait)) == "1"
+	q.maria = q.text(fmt.Sprintf("%sSET SESSION lock_wait_timeout = %d;\nSELECT 0 /*M! + 1 */;", readSessionSQL, lockWait)) == "1"
 	if q.err != nil {
 		q.close()
 		return nil, q.err
@@ -74,8 +74,8 @@ func (s server) connect(ctx context.Context, database string, lockWait int) (*se
 // fail records err, unless an earlier error explains it.
 func (q *session) fail(err error) { q.err = cmp.Or(q.err, err) }
 
-// each runs scripts, and returns the output of those that succeeded.
-func (q *session) each(scripts ...string) (answers []string) {
+// runScripts runs scripts, and returns the output of those that succeeded.
+func (q *session) runScripts(scripts ...string) (answers []string) {
 	if q.err != nil || len(scripts) == 0 {
 		return nil
 	}
@@ -89,8 +89,8 @@ func (q *session) each(scripts ...string) (answers []string) {
 		case err != nil && !errors.Is(err, bufio.ErrBufferFull):
 			q.fail(cmp.Or(q.wait(), errors.New("the MySQL client exited before it had answered")))
 			return answers
-		case size > maxAnswers:
-			q.fail(fmt.Errorf("the database's schema definitions have more than %d bytes", maxAnswers))
+		case size > maxAnswerBytes:
+			q.fail(fmt.Errorf("the database's schema definitions have more than %d bytes", maxAnswerBytes))
 			return answers
 		case string(line) == q.mark+"\n":
 			answers = append(answers, strings.TrimSuffix(b.String(), "\n"))
@@ -102,7 +102,7 @@ func (q *session) each(scripts ...string) (answers []string) {
 	return answers
 }
 
-func (q *session) text(script string) string { return strings.Join(q.each(script), "") }
+func (q *session) text(script string) string { return strings.Join(q.runScripts(script), "") }
 
 // rows runs a script that prints JSON arrays.
 func (q *session) rows(script string) []dbserver.Row {
@@ -111,8 +111,8 @@ func (q *session) rows(script string) []dbserver.Row {
 	return rows
 }
 
-// last runs a script after which the session ends, and returns its output.
-func (q *session) last(script string) io.Reader {
+// runFinalScript runs a script after which the session ends, and returns its output.
+func (q *session) runFinalScript(script string) io.Reader {
 	go func() {
 		_, _ = io.WriteString(q.in, script)
 		q.in.Close()
@@ -120,13 +120,13 @@ func (q *session) last(script string) io.Reader {
 	return q.out
 }
 
-// compound returns a script that has MariaDB run body as one compound statement.
-func compound(body string) string {
+// compoundStatementSQL returns a script that has MariaDB run body as one compound statement.
+func compoundStatementSQL(body string) string {
 	return "DELIMITER //\nBEGIN NOT ATOMIC " + body + " END//\nDELIMITER ;\n"
 }
 
-// fields splits an answer to SHOW CREATE, after the object's name. Only the statement can contain tabs; it has so many
-// fields before and after it.
+// fields splits the result of SHOW CREATE after the object's name. before and after count the fields around the statement, which alone may contain
+// tabs.
 func (q *session) fields(answer, name string, before, after int) []string {
 	f := strings.Split(answer, "\t")
 	f = f[min(len(f), 1+strings.Count(name, "\t")):]

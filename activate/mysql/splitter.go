@@ -7,10 +7,10 @@ import (
 	"strings"
 )
 
-// maxPiece bounds the memory for a statement. A longer one comes in several pieces.
-const maxPiece = 1 << 20
+// maxPieceBytes bounds the memory for a statement. A longer one comes in several pieces.
+const maxPieceBytes = 1 << 20
 
-// piece is a stretch of a script: a statement with the comments before it, a part of a long one, or a DELIMITER line.
+// piece is a part of a SQL script: a statement with its leading comments, a fragment of a long statement, or a DELIMITER line.
 type piece struct {
 	text string
 	// bare is text in upper-case ASCII of the same length, with spaces for comments and _ between quotes. The contents of
@@ -21,7 +21,7 @@ type piece struct {
 	conditional bool   // it has an executable comment
 }
 
-// splitter cuts a script as the client does.
+// splitter splits a SQL script into statements, as the mysql client does.
 type splitter struct {
 	in         *bufio.Reader
 	delimiter  string
@@ -42,7 +42,7 @@ func (s *splitter) next() (p piece, err error) {
 	const lookAhead = 64
 	s.text, s.bare, p.line = s.text[:0], s.bare[:0], s.line
 	defer func() { p.text = string(s.text); s.line += strings.Count(p.text+p.end, "\n") }()
-	for begun := s.long; len(s.text) < maxPiece; begun = begun || s.bare[len(s.bare)-1] != ' ' {
+	for begun := s.long; len(s.text) < maxPieceBytes; begun = begun || s.bare[len(s.bare)-1] != ' ' {
 		ahead, err := s.in.Peek(lookAhead)
 		switch {
 		case len(ahead) == 0, s.closer == "" && bytes.HasPrefix(ahead, []byte(s.delimiter)):
@@ -58,14 +58,14 @@ func (s *splitter) next() (p piece, err error) {
 			_, err = s.in.Discard(len(p.end))
 			return p, err
 		case s.closer != "":
-			s.inside(ahead)
+			s.consumeQuoteOrComment(ahead)
 		case !begun && delimiterLine.Match(ahead):
 			m := delimiterLine.FindSubmatch(ahead)
 			s.delimiter, s.closer = string(m[1]), "\n"
-			s.take(m[0], ' ')
+			s.consume(m[0], ' ')
 			return p, nil
 		default:
-			s.outside(ahead)
+			s.consumeCode(ahead)
 			p.conditional = p.conditional || s.executable
 		}
 	}
@@ -73,36 +73,36 @@ func (s *splitter) next() (p piece, err error) {
 	return p, nil
 }
 
-// take consumes bytes, which show as mask in the bare text.
-func (s *splitter) take(b []byte, mask byte) {
+// consume consumes bytes, which show as mask in the bare text.
+func (s *splitter) consume(b []byte, mask byte) {
 	s.text = append(s.text, b...)
 	for range b {
 		s.bare = append(s.bare, mask)
 	}
-	_, _ = s.in.Discard(len(b)) // they are buffered
+	_, _ = s.in.Discard(len(b)) // cannot fail, because the bytes are buffered
 }
 
-// inside consumes a bit of a quote or comment.
-func (s *splitter) inside(ahead []byte) {
+// consumeQuoteOrComment consumes a bit of a quote or comment.
+func (s *splitter) consumeQuoteOrComment(ahead []byte) {
 	quoted, closes := s.closer != "\n" && s.closer != "*/", bytes.HasPrefix(ahead, []byte(s.closer))
 	switch {
 	case !quoted && closes:
-		s.take(ahead[:len(s.closer)], ' ')
+		s.consume(ahead[:len(s.closer)], ' ')
 		s.closer = ""
 	case !quoted:
-		s.take(ahead[:1], ' ')
+		s.consume(ahead[:1], ' ')
 	case len(ahead) > 1 && (ahead[0] == '\\' && s.closer != "`" || closes && ahead[1] == ahead[0]):
-		s.take(ahead[:2], '_')
+		s.consume(ahead[:2], '_')
 	case closes:
-		s.take(ahead[:1], ahead[0])
+		s.consume(ahead[:1], ahead[0])
 		s.closer = ""
 	default:
-		s.take(ahead[:1], '_')
+		s.consume(ahead[:1], '_')
 	}
 }
 
-// outside consumes a byte of code, or the opening of a quote or comment.
-func (s *splitter) outside(ahead []byte) {
+// consumeCode consumes a byte of code, or the opening of a quote or comment.
+func (s *splitter) consumeCode(ahead []byte) {
 	n, c := 1, ahead[0]
 	switch {
 	case c == '\'' || c == '"' || c == '`':
@@ -122,5 +122,5 @@ func (s *splitter) outside(ahead []byte) {
 	case c < ' ':
 		c = ' '
 	}
-	s.take(ahead[:n], c)
+	s.consume(ahead[:n], c)
 }

@@ -6,7 +6,7 @@ import (
 	"strings"
 )
 
-// These functions edit statements that the server has printed. No right depends on them: each result runs as one statement.
+// These functions edit statements that the server has printed. Security does not depend on them, because each result runs as a single statement.
 
 const (
 	stringPattern = `'(?:[^'\\]|\\(?s:.)|'')*'`
@@ -74,8 +74,8 @@ func unquoted(name string) string {
 	return name
 }
 
-// requalified replaces the database from in the names of a statement with to, or removes it if to is "".
-func requalified(statement, mode, from, to string) string {
+// replaceDatabaseName replaces the database from in the names of a statement with to, or removes it if to is "".
+func replaceDatabaseName(statement, mode, from, to string) string {
 	ts := tokenize(statement, mode)
 	// A table or alias may have the database's name. Then a name of two parts can be a column.
 	ambiguous := strings.EqualFold(from, "new") || strings.EqualFold(from, "old")
@@ -123,8 +123,8 @@ func (ts tokens) namesTable(i int) bool {
 	return false
 }
 
-// definedBy replaces the definer of a view or program.
-func definedBy(create []byte, who string) []byte {
+// replaceDefiner replaces the definer of a view or program.
+func replaceDefiner(create []byte, who string) []byte {
 	at := definerClause.FindIndex(create)
 	if at == nil {
 		return create
@@ -132,8 +132,8 @@ func definedBy(create []byte, who string) []byte {
 	return slices.Concat(create[:at[0]], []byte("DEFINER="+who), create[at[1]:])
 }
 
-// literals returns the different strings of a statement, sorted. The server may reword the rest when it prints it again.
-func literals(statement string) string {
+// sortedStringLiterals returns the different strings of a statement, sorted. The server may reword the rest when it prints it again.
+func sortedStringLiterals(statement string) string {
 	var all []string
 	for _, t := range tokenize(statement, "") {
 		if t.text[0] == '\'' {

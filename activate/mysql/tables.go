@@ -13,10 +13,10 @@ import (
 type table struct {
 	name      string
 	sequence  bool
-	versioned bool     // its history is part of it
+	versioned bool     // system-versioned: its row history is dumped too
 	period    bool     // it declares its own ROW START and ROW END columns
 	needsLock bool     // a transaction's snapshot does not cover it
-	borrowed  bool     // its rows belong to other tables
+	borrowed  bool     // its rows are stored in other tables (MERGE, FEDERATED, SPIDER)
 	heap      int64    // bytes that it has in the MEMORY engine
 	columns   []string // those that can be written, quoted
 	values    []string // for each column, an expression that prints its value as a literal
@@ -30,12 +30,12 @@ type table struct {
 // column is a column as information_schema has it.
 type column struct{ name, kind, fullType, fallback string }
 
-// lax are the settings under which a server takes back every table and row that it can have.
-const lax = "SET SESSION sql_mode = '" + laxMode + "', time_zone = '+00:00', autocommit = 1, foreign_key_checks = 0 /*M! , innodb_strict_mode = 0 */;\n"
+// relaxedSessionSQL sets the session options under which a server accepts every table and row that it can contain.
+const relaxedSessionSQL = "SET SESSION sql_mode = '" + laxMode + "', time_zone = '+00:00', autocommit = 1, foreign_key_checks = 0 /*M! , innodb_strict_mode = 0 */;\n"
 
 const (
-	laxMode   = "NO_AUTO_VALUE_ON_ZERO,ALLOW_INVALID_DATES"
-	forTables = "SET NAMES utf8mb4 /*M!100904 , explicit_defaults_for_timestamp = 1 */ /*!80000 , explicit_defaults_for_timestamp = 1 */;\n" + lax
+	laxMode                = "NO_AUTO_VALUE_ON_ZERO,ALLOW_INVALID_DATES"
+	createTablesSessionSQL = "SET NAMES utf8mb4 /*M!100904 , explicit_defaults_for_timestamp = 1 */ /*!80000 , explicit_defaults_for_timestamp = 1 */;\n" + relaxedSessionSQL
 )
 
 func needsLock(kind, engine string) bool { return engine != "InnoDB" && kind != "SEQUENCE" }
@@ -49,8 +49,8 @@ func (q *session) names() (all []string) {
 	return all
 }
 
-// among returns an SQL condition: the column has one of the values.
-func among(column string, values []string) string {
+// inListSQL returns an SQL condition: the column has one of the values.
+func inListSQL(column string, values []string) string {
 	list := []string{"NULL"}
 	for _, v := range values {
 		list = append(list, literal(v))
@@ -63,7 +63,7 @@ func (q *session) tables(names []string) []table {
 	rows := q.rows(fmt.Sprintf(`SELECT JSON_ARRAY('table', TABLE_NAME, TABLE_TYPE, ENGINE, DATA_LENGTH + INDEX_LENGTH) FROM information_schema.TABLES WHERE %[1]s AND TABLE_TYPE <> 'VIEW' ORDER BY ENGINE = 'InnoDB' OR TABLE_TYPE = 'SEQUENCE', CAST(TABLE_NAME AS BINARY);
 		SELECT JSON_ARRAY('column', TABLE_NAME, COLUMN_NAME, CAST(DATA_TYPE AS CHAR), CAST(COLUMN_TYPE AS CHAR), CAST(IFNULL(COLUMN_DEFAULT, 'NULL') AS CHAR), CAST(IFNULL(GENERATION_EXPRESSION, '') AS CHAR)) FROM information_schema.COLUMNS WHERE %[1]s ORDER BY ORDINAL_POSITION;
 		SELECT JSON_ARRAY('key', TABLE_NAME, COLUMN_NAME) FROM information_schema.STATISTICS WHERE %[1]s AND INDEX_NAME = 'PRIMARY' ORDER BY SEQ_IN_INDEX;`,
-		"TABLE_SCHEMA = "+literal(q.database)+" AND "+among("TABLE_NAME", names)))
+		"TABLE_SCHEMA = "+literal(q.database)+" AND "+inListSQL("TABLE_NAME", names)))
 	var all []table
 	at := map[string]int{}
 	for _, r := range rows {
@@ -110,8 +110,8 @@ func (t *table) declare(c column, expression string) error {
 	return nil
 }
 
-// source returns what follows FROM in a query for the table's own rows.
-func (t table) source() string {
+// fromClause returns what follows FROM in a query for the table's own rows.
+func (t table) fromClause() string {
 	switch {
 	case t.borrowed:
 		return identifier(t.name) + " WHERE FALSE"
@@ -121,8 +121,8 @@ func (t table) source() string {
 	return identifier(t.name)
 }
 
-// room returns a statement after which a MEMORY table is created large enough for its rows.
-func (t table) room() string {
+// heapSizeSQL returns a statement after which a MEMORY table is created large enough for its rows.
+func (t table) heapSizeSQL() string {
 	if t.heap == 0 {
 		return ""
 	}
@@ -167,14 +167,14 @@ func (q *session) exactDefault(t table, c column, printed string) string {
 		return ""
 	}
 	query := fmt.Sprintf("SELECT %s FROM (SELECT 1) isonomia_row LEFT JOIN (SELECT %s FROM %s LIMIT 0) %[3]s ON FALSE;", value, identifier(c.name), identifier(t.name))
-	if !q.maria { // without a row it gives a default only while it plans a query
+	if !q.maria { // without a row, MySQL evaluates DEFAULT() only while it plans a query
 		query = fmt.Sprintf("SET @exact = NULL; SELECT 1 FROM %s WHERE LENGTH(@exact := %s) < 0; SELECT @exact;", identifier(t.name), value)
 	}
 	return strings.TrimPrefix(q.text(query), "NULL")
 }
 
-// member returns a member of an ENUM or SET in hex. MySQL shows it only as a value, so it is written to a temporary copy of the column.
-func (q *session) member(t table, c column, value uint64) string {
+// enumMemberHex returns a member of an ENUM or SET in hex. MySQL shows it only as a value, so it is written to a temporary copy of the column.
+func (q *session) enumMemberHex(t table, c column, value uint64) string {
 	return q.text(fmt.Sprintf(`CREATE TEMPORARY TABLE isonomia_probe (id INT DEFAULT 0 PRIMARY KEY) SELECT %s AS v FROM %s LIMIT 0;
 		INSERT INTO isonomia_probe (v) VALUES (%d); SELECT HEX(v) FROM isonomia_probe; DROP TEMPORARY TABLE isonomia_probe;`, identifier(c.name), identifier(t.name), value))
 }
@@ -193,8 +193,8 @@ func (q *session) exactType(t table, c column) string {
 			value = 1 << (n - 1)
 		}
 		if !q.maria {
-			return "x'" + q.member(t, c, value) + "'"
+			return "x'" + q.enumMemberHex(t, c, value) + "'"
 		}
-		return "x'" + q.text(compound(fmt.Sprintf("DECLARE v TYPE OF %s.%s DEFAULT %d; SELECT HEX(v);", identifier(t.name), identifier(c.name), value))) + "'"
+		return "x'" + q.text(compoundStatementSQL(fmt.Sprintf("DECLARE v TYPE OF %s.%s DEFAULT %d; SELECT HEX(v);", identifier(t.name), identifier(c.name), value))) + "'"
 	})
 }

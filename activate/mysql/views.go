@@ -32,9 +32,9 @@ type view struct {
 
 func (q *session) views() (all []view) {
 	var scripts []string
-	for _, r := range q.rows(`SELECT JSON_ARRAY(TABLE_NAME, VIEW_DEFINITION, CHECK_OPTION, DEFINER, SECURITY_TYPE, ` + either("ALGORITHM", "'UNDEFINED'") + `, COLLATION_CONNECTION)
+	for _, r := range q.rows(`SELECT JSON_ARRAY(TABLE_NAME, VIEW_DEFINITION, CHECK_OPTION, DEFINER, SECURITY_TYPE, ` + perProductSQL("ALGORITHM", "'UNDEFINED'") + `, COLLATION_CONNECTION)
 		FROM information_schema.VIEWS WHERE TABLE_SCHEMA = ` + literal(q.database) + " ORDER BY CAST(TABLE_NAME AS BINARY);") {
-		all = append(all, view{Name: r.Text(0), Query: requalified(r.Text(1), "", q.database, ""), Check: r.Text(2), Definer: r.Text(3), Security: r.Text(4), Algorithm: r.Text(5), Collation: r.Text(6)})
+		all = append(all, view{Name: r.Text(0), Query: replaceDatabaseName(r.Text(1), "", q.database, ""), Check: r.Text(2), Definer: r.Text(3), Security: r.Text(4), Algorithm: r.Text(5), Collation: r.Text(6)})
 	}
 	// MySQL fails to show a view that leads to a missing database, even through other views.
 	orphans := !q.maria && slices.ContainsFunc(all, func(v view) bool { return slices.ContainsFunc(v.outside(), q.lacksDatabaseOf) })
@@ -42,7 +42,7 @@ func (q *session) views() (all []view) {
 		show := "SHOW CREATE VIEW " + identifier(v.Name) + ";"
 		warnings := show + "SHOW WARNINGS;" // on MySQL the end of an answer clears them
 		if q.maria {                        // some views are too broken to be shown
-			show = compound("DECLARE EXIT HANDLER FOR 1205, 1213 RESIGNAL; DECLARE EXIT HANDLER FOR SQLEXCEPTION DO 0; " + show)
+			show = compoundStatementSQL("DECLARE EXIT HANDLER FOR 1205, 1213 RESIGNAL; DECLARE EXIT HANDLER FOR SQLEXCEPTION DO 0; " + show)
 			warnings = "SHOW WARNINGS;"
 		} else if orphans && q.text(fmt.Sprintf(askComment, literal(q.database), literal(v.Name))) != "VIEW" {
 			show, warnings = "", ""
@@ -50,12 +50,12 @@ func (q *session) views() (all []view) {
 		// On MariaDB only a statement that uses a table clears the warnings.
 		scripts = append(scripts, "SELECT 1 FROM information_schema.ENGINES LIMIT 0;\n"+show, warnings)
 	}
-	answers := q.each(scripts...)
+	answers := q.runScripts(scripts...)
 	for i := range len(answers) / 2 {
 		v, shown := &all[i], answers[2*i]
 		if v.Broken = shown == "" || strings.Contains(answers[2*i+1], "Warning\t1356\t"); shown != "" {
 			f := q.fields(shown, v.Name, 0, 2)
-			v.Create, v.Charset = []byte(requalified(f[0], "", q.database, "")), f[1]
+			v.Create, v.Charset = []byte(replaceDatabaseName(f[0], "", q.database, "")), f[1]
 		}
 	}
 	return all
@@ -88,7 +88,7 @@ func (v view) script(statement []byte) string {
 const currentUser = "CURRENT_USER"
 
 // draft returns a script that creates the view for the account that runs it.
-func (v view) draft() string { return v.script(definedBy(v.statement(), currentUser)) }
+func (v view) draft() string { return v.script(replaceDefiner(v.statement(), currentUser)) }
 
 // placeholder returns a broken view that has v's statement as a string. It replaces a broken view that no stand-in can help.
 func (v view) placeholder() view {
@@ -147,7 +147,7 @@ func (s server) viewMaker(ctx context.Context, name string, views []view) (_ ser
 	if s.as != "" || len(views) == 0 {
 		return s, func() {}, nil
 	}
-	return s.helper(ctx, name, s.is.allOn(name), toSetDefiner)
+	return s.helper(ctx, name, s.is.allPrivilegesOn(name), privilegeToSetDefiner)
 }
 
 // makeViews creates views, retrying until their dependencies exist. A broken view gets temporary stand-ins for its

@@ -18,34 +18,34 @@ import (
 )
 
 const (
-	lockPatience = 20 * time.Second // for the locks of one Dump; it holds none meanwhile
-	maxAttempts  = 10
+	dumpLockTimeout = 20 * time.Second // total time that one Dump waits for locks; it holds none while it waits
+	maxAttempts     = 10
 
 	// With these options a session of the dump finds a deadlock before the application does, and so is the one to fail.
-	yielding = " -c deadlock_timeout=1 -c lock_timeout=" + lockWait + " -c lc_messages=C -c jit=off"
+	loseDeadlocksOptions = " -c deadlock_timeout=1 -c lock_timeout=" + lockWait + " -c lc_messages=C -c jit=off"
 )
 
 var lockFailure = regexp.MustCompile(`ERROR: +(deadlock detected|canceling statement due to (lock|statement) timeout)`)
 
-// attempt is the state of a dump, which begins again if the application disturbs it.
-type attempt struct {
+// dumpAttempt is the state of a dump, which begins again if the application disturbs it.
+type dumpAttempt struct {
 	dumper
-	name, dir string
-	large     activate.FileSink
-	restrict  bool          // pg_dump supports \restrict
-	patience  time.Duration // what is left of it
+	name, dir    string
+	large        activate.FileSink
+	restrict     bool          // pg_dump supports \restrict
+	lockTimeLeft time.Duration // remaining time for waiting for locks
 }
 
-// dump writes one moment of the database called name to dir.
+// dump writes a consistent snapshot of the database called name to dir.
 func dump(ctx context.Context, s server, name, dir string, large activate.FileSink, patience time.Duration) (p activate.Payload, err error) {
-	a := attempt{name: name, dir: dir, large: large, patience: patience}
+	a := dumpAttempt{name: name, dir: dir, large: large, lockTimeLeft: patience}
 	if a.dumper, err = s.dumper(ctx); err != nil {
 		return p, err
 	}
 	if a.restrict, err = a.restricts(ctx); err != nil {
 		return p, err
 	}
-	a.options += yielding
+	a.options += loseDeadlocksOptions
 	for n := range maxAttempts {
 		p, err = a.try(ctx, n > 0)
 		failed, _ := errors.AsType[*runner.Error](err)
@@ -61,15 +61,15 @@ func dump(ctx context.Context, s server, name, dir string, large activate.FileSi
 	return p, fmt.Errorf("%w (all %d attempts failed): %w", activate.ErrBusy, maxAttempts, err)
 }
 
-// reading is what the workers found.
-type reading struct {
+// dumpResults holds what the dump's workers (pg_dump and the fingerprint query) have read.
+type dumpResults struct {
 	description *description
 	facts       map[string]string
 	objects     *inventory
 	data        dataTally
 }
 
-func (a *attempt) try(ctx context.Context, strict bool) (activate.Payload, error) {
+func (a *dumpAttempt) try(ctx context.Context, strict bool) (activate.Payload, error) {
 	a.application = "isonomia snapshot " + rand.Text()
 	session, err := connect(ctx, a.server, a.name)
 	if err != nil {
@@ -77,9 +77,9 @@ func (a *attempt) try(ctx context.Context, strict bool) (activate.Payload, error
 	}
 	g := &guard{transaction: session, strict: strict}
 	began := time.Now()
-	err = g.lock(a.patience)
-	a.patience -= time.Since(began)
-	r := reading{objects: newInventory()}
+	err = g.lock(a.lockTimeLeft)
+	a.lockTimeLeft -= time.Since(began)
+	r := dumpResults{objects: newInventory()}
 	if err == nil {
 		err = a.read(ctx, g, &r)
 	}
@@ -93,15 +93,15 @@ func (a *attempt) try(ctx context.Context, strict bool) (activate.Payload, error
 }
 
 // read takes the snapshot and runs the workers under the guard's watch.
-func (a *attempt) read(ctx context.Context, g *guard, r *reading) error {
+func (a *dumpAttempt) read(ctx context.Context, g *guard, r *dumpResults) error {
 	ctx, fail := context.WithCancelCause(ctx)
 	defer fail(nil)
 	t, err := a.snapshot(ctx, fail, g)
 	if err != nil {
 		return err
 	}
-	defined, done := a.work(ctx, fail, t, r)
-	err = g.cover(t.versions)
+	defined, done := a.startWorkers(ctx, fail, t, r)
+	err = g.lockNewRelations(t.versions)
 	if err == nil {
 		err = g.watch(ctx, defined)
 	}
@@ -113,7 +113,7 @@ func (a *attempt) read(ctx context.Context, g *guard, r *reading) error {
 	}
 	if err != nil {
 		fail(err)
-		g.dismiss()
+		g.terminateWorkers()
 	}
 	<-done
 	if errors.Is(err, errDisturbed) {
@@ -126,26 +126,26 @@ func (a *attempt) read(ctx context.Context, g *guard, r *reading) error {
 }
 
 // snapshot begins the transaction of the fingerprint, under the guard's watch.
-func (a *attempt) snapshot(ctx context.Context, fail func(error), g *guard) (t *transaction, err error) {
+func (a *dumpAttempt) snapshot(ctx context.Context, fail func(error), g *guard) (t *transaction, err error) {
 	begun := make(chan struct{})
 	go func() {
 		defer close(begun)
-		t, err = begin(ctx, a.server, a.name, "LOCK "+baton+" IN ACCESS SHARE MODE;\n"+listVersions())
+		t, err = begin(ctx, a.server, a.name, "LOCK "+handshakeCatalog+" IN ACCESS SHARE MODE;\n"+listVersions())
 	}()
 	cause := g.watch(ctx, begun)
 	if cause == nil {
 		return t, err
 	}
 	fail(cause)
-	g.dismiss()
+	g.terminateWorkers()
 	if <-begun; t != nil {
 		_ = t.end() // it was killed
 	}
 	return nil, cause
 }
 
-// work starts the workers. It closes defined when they have read all definitions, and done when they and t have ended.
-func (a *attempt) work(ctx context.Context, fail func(error), t *transaction, r *reading) (defined, done chan struct{}) {
+// startWorkers starts the workers. It closes defined when they have read all definitions, and done when they and t have ended.
+func (a *dumpAttempt) startWorkers(ctx context.Context, fail func(error), t *transaction, r *dumpResults) (defined, done chan struct{}) {
 	defined, done = make(chan struct{}), make(chan struct{})
 	report := func(err error) {
 		if err != nil {
@@ -182,8 +182,8 @@ func (a *attempt) work(ctx context.Context, fail func(error), t *transaction, r 
 }
 
 // payload checks and completes what the workers wrote.
-func (a *attempt) payload(r reading) (activate.Payload, error) {
-	// There may be more: rows that belong to an extension.
+func (a *dumpAttempt) payload(r dumpResults) (activate.Payload, error) {
+	// The dump may have more rows than were counted, because it includes rows of extensions' tables.
 	if want, _ := strconv.ParseInt(r.facts["rows"], 10, 64); r.data.rows < want {
 		return activate.Payload{}, fmt.Errorf("the dump is incomplete: it has %d rows, but the database has %d", r.data.rows, want)
 	}

@@ -15,10 +15,10 @@ import (
 	"github.com/isonomia-mesh/isonomia/model/types"
 )
 
-// A carried database is in a server of type postgresql, and reaches other nodes with it. So that server says what became of
-// the database, and this node's registry only says which instance runs.
+// A "carried" database lives in a managed server of type postgresql (its carrier), and moves to other nodes with that server. So the server records
+// the database's status, and this node's registry records only which instance runs.
 
-// markStarted is the startDigest of the instance that opened a carried database.
+// markStarted names the database setting that stores the startDigest of the instance that opened the database.
 const markStarted = "isonomia.started"
 
 // serverFor returns an instance's server. A carrier's socket admits only the user who owns it.
@@ -34,7 +34,7 @@ func serverFor(in activate.Instance) server {
 	if socket, err := pglocal.FindSocket(in.CarrierSockets); err == nil { // else the programs say that they cannot connect
 		s.socket, s.port = socket.Dir, socket.Port
 	}
-	if owner, err := statedir.OwnerAt(in.CarrierSockets); err == nil && (owner == nil || owner.UID != 0) { // a new directory is root's at first
+	if owner, err := statedir.OwnerAt(in.CarrierSockets); err == nil && (owner == nil || owner.UID != 0) { // a new directory belongs to root at first
 		s.by = owner.User()
 	}
 	return s
@@ -45,15 +45,15 @@ func startDigest(in activate.Instance) string {
 	return dbserver.Digest(map[string]string{"owner": dbserver.Owner(in), "package": filepath.Base(in.Package), "schema": fmt.Sprint(in.Schema, in.ConfinedSQL)})
 }
 
-// carriedStatus is what a carrier says of a database.
+// carriedStatus is the status of a database in a managed PostgreSQL server.
 type carriedStatus struct {
-	standby bool // the server is one
+	standby bool // the server is a standby
 	open    bool
-	started bool // by an instance with the same startDigest
+	started bool // an instance with the same startDigest has started it
 }
 
-// statusOf takes one query and starts no program, because clients wait for it in a switchover.
-func statusOf(ctx context.Context, in activate.Instance) (carriedStatus, error) {
+// queryCarriedStatus uses a single query and starts no program, because clients wait for it during a switchover.
+func queryCarriedStatus(ctx context.Context, in activate.Instance) (carriedStatus, error) {
 	ctx, cancel := context.WithTimeout(ctx, dbserver.AskTimeout)
 	defer cancel()
 	rows, err := pglocal.Ask(ctx, in.CarrierSockets, `SELECT pg_is_in_recovery(), bool_or(datallowconn), bool_or($2 = ANY (setconfig))
@@ -64,11 +64,11 @@ func statusOf(ctx context.Context, in activate.Instance) (carriedStatus, error) 
 	return carriedStatus{standby: rows[0][0] == "true", open: rows[0][1] == "true", started: rows[0][2] == "true"}, nil
 }
 
-// startCarried has nothing to do for a database that arrived open. SetLogins follows each start.
+// startCarried starts a database in a managed server. It skips the work if the database arrived already open. SetLogins follows each start.
 func (m *Module) startCarried(ctx context.Context, in activate.Instance) error {
 	var is carriedStatus
 	err := dbserver.Await(ctx, in.Spec.ReadyWithin(), func() (err error) {
-		if is, err = statusOf(ctx, in); is.standby {
+		if is, err = queryCarriedStatus(ctx, in); is.standby {
 			return errors.New("the database's PostgreSQL server is a standby on this node, not the primary")
 		}
 		return err
@@ -97,7 +97,7 @@ func (m *Module) stopCarried(ctx context.Context, in activate.Instance) error {
 		}
 		return m.Forget(in)
 	}
-	is, err := statusOf(ctx, in)
+	is, err := queryCarriedStatus(ctx, in)
 	if errors.Is(err, pglocal.ErrNotRunning) || is.standby {
 		return m.Forget(in)
 	}

@@ -5,50 +5,50 @@ import (
 	"strings"
 )
 
-// scope says which part of a dump depends on an object.
-type scope string
+// dumpScope says which part of a dump depends on an object.
+type dumpScope string
 
 const (
-	forRows        scope = "r" // all of it
-	forDefinitions scope = "d" // only its definitions, which are done early
+	scopeRows        dumpScope = "r" // the whole dump
+	scopeDefinitions dumpScope = "d" // only its definitions, which are done early
 )
 
-// catalog is a set of objects that the server reads as they are now, whatever the transaction's snapshot, when it resolves
-// a name or prints a definition or a value.
+// catalog selects objects of a system catalog that PostgreSQL reads in their current version, ignoring the transaction's snapshot, when it resolves a
+// name or prints a definition or value.
 type catalog struct {
 	table, where string
-	scope        scope
+	scope        dumpScope
 	version      string // an expression that changes with the object
 	lockRows     bool   // no lock on a relation keeps the objects from changing
 }
 
 const (
 	inUserSchema = ` IN (SELECT oid FROM pg_namespace WHERE ` + users + `)`
-	// layout is the version of a relation. Its xmin would also change with GRANT, which does no harm.
-	layout = `hashtextextended(ROW(relname, relnamespace, relfilenode, ARRAY(SELECT ROW(attname, atttypid) FROM pg_attribute WHERE attrelid = o.oid AND attnum > 0 ORDER BY attnum))::text, 0)`
+	// relationVersionSQL is the version of a relation. Its xmin would also change with GRANT, which does no harm.
+	relationVersionSQL = `hashtextextended(ROW(relname, relnamespace, relfilenode, ARRAY(SELECT ROW(attname, atttypid) FROM pg_attribute WHERE attrelid = o.oid AND attnum > 0 ORDER BY attnum))::text, 0)`
 )
 
 var catalogs = []catalog{
-	{"pg_class", "relkind IN ('r', 'p', 'S') AND relnamespace" + inUserSchema, forRows, layout, false},
-	{"pg_class", "relkind = 'c' AND relnamespace" + inUserSchema, forRows, layout, true},
-	{"pg_namespace", users, forRows, "xmin", true},
-	{"pg_enum", "enumtypid IN (SELECT oid FROM pg_type WHERE typnamespace" + inUserSchema + ")", forRows, "xmin", true},
-	{"pg_class", "relkind IN ('v', 'm', 'f') AND relnamespace" + inUserSchema, forDefinitions, layout, false},
-	{"pg_class", "relkind IN ('i', 'I') AND relnamespace" + inUserSchema, forDefinitions, "xmin", true},
-	{"pg_type", "typrelid = 0 AND typelem = 0 AND typnamespace" + inUserSchema, forDefinitions, "xmin", true},
-	{"pg_proc", "pronamespace" + inUserSchema, forDefinitions, "xmin", true},
-	{"pg_trigger", "NOT tgisinternal AND tgrelid IN (SELECT oid FROM pg_class WHERE relpersistence <> 't')", forDefinitions, "xmin", true},
-	{"pg_operator", "oprnamespace" + inUserSchema, forDefinitions, "xmin", true},
-	{"pg_opclass", "opcnamespace" + inUserSchema, forDefinitions, "xmin", true},
-	{"pg_collation", "collnamespace" + inUserSchema, forDefinitions, "xmin", true},
-	{"pg_statistic_ext", "stxnamespace" + inUserSchema, forDefinitions, "xmin", true},
-	{"pg_ts_config", "cfgnamespace" + inUserSchema, forDefinitions, "xmin", true},
-	{"pg_ts_dict", "dictnamespace" + inUserSchema, forDefinitions, "xmin", true},
-	{"pg_authid", "true", forDefinitions, "hashtext(rolname)", false},
+	{"pg_class", "relkind IN ('r', 'p', 'S') AND relnamespace" + inUserSchema, scopeRows, relationVersionSQL, false},
+	{"pg_class", "relkind = 'c' AND relnamespace" + inUserSchema, scopeRows, relationVersionSQL, true},
+	{"pg_namespace", users, scopeRows, "xmin", true},
+	{"pg_enum", "enumtypid IN (SELECT oid FROM pg_type WHERE typnamespace" + inUserSchema + ")", scopeRows, "xmin", true},
+	{"pg_class", "relkind IN ('v', 'm', 'f') AND relnamespace" + inUserSchema, scopeDefinitions, relationVersionSQL, false},
+	{"pg_class", "relkind IN ('i', 'I') AND relnamespace" + inUserSchema, scopeDefinitions, "xmin", true},
+	{"pg_type", "typrelid = 0 AND typelem = 0 AND typnamespace" + inUserSchema, scopeDefinitions, "xmin", true},
+	{"pg_proc", "pronamespace" + inUserSchema, scopeDefinitions, "xmin", true},
+	{"pg_trigger", "NOT tgisinternal AND tgrelid IN (SELECT oid FROM pg_class WHERE relpersistence <> 't')", scopeDefinitions, "xmin", true},
+	{"pg_operator", "oprnamespace" + inUserSchema, scopeDefinitions, "xmin", true},
+	{"pg_opclass", "opcnamespace" + inUserSchema, scopeDefinitions, "xmin", true},
+	{"pg_collation", "collnamespace" + inUserSchema, scopeDefinitions, "xmin", true},
+	{"pg_statistic_ext", "stxnamespace" + inUserSchema, scopeDefinitions, "xmin", true},
+	{"pg_ts_config", "cfgnamespace" + inUserSchema, scopeDefinitions, "xmin", true},
+	{"pg_ts_dict", "dictnamespace" + inUserSchema, scopeDefinitions, "xmin", true},
+	{"pg_authid", "true", scopeDefinitions, "hashtext(rolname)", false},
 }
 
-// objectVersions returns a query with a column v, "SCOPE CATALOG OID VERSION", for each object of catalogs.
-func objectVersions() string {
+// objectVersionsSQL returns a query with a column v, "SCOPE CATALOG OID VERSION", for each object of catalogs.
+func objectVersionsSQL() string {
 	var all []string
 	for _, c := range catalogs {
 		all = append(all, fmt.Sprintf("SELECT tableoid, oid, concat_ws(' ', '%s', '%s', oid, %s) AS v FROM %[2]s o WHERE %[4]s", c.scope, c.table, c.version, c.where))
@@ -58,18 +58,18 @@ func objectVersions() string {
 
 // listVersions returns a statement that prints the versions in lines of limited length. It omits other databases' roles.
 func listVersions() string {
-	return `SELECT json_build_array('versions', string_agg(v, ',')) FROM (` + objectVersions() + `) o WHERE tableoid <> 'pg_authid'::regclass
+	return `SELECT json_build_array('versions', string_agg(v, ',')) FROM (` + objectVersionsSQL() + `) o WHERE tableoid <> 'pg_authid'::regclass
 	OR oid IN (SELECT refobjid FROM pg_shdepend JOIN pg_database d ON d.oid = dbid WHERE datname = current_database()) GROUP BY oid::bigint / 1000;` + "\n"
 }
 
-// findChanged returns a statement that prints an object whose listed version is gone. New objects do not disturb a dump.
-func findChanged(versions []string, definitionsToo bool) string {
+// changedObjectSQL returns a statement that prints an object whose listed version is gone. New objects do not disturb a dump.
+func changedObjectSQL(versions []string, definitionsToo bool) string {
 	return fmt.Sprintf(`SELECT json_build_array(split_part(v, ' ', 2), split_part(v, ' ', 3)) FROM (SELECT unnest(string_to_array(%s, ',')) AS v
-	EXCEPT SELECT v FROM (%s) o) gone WHERE %t OR starts_with(v, '%s') LIMIT 1;`, literal(strings.Join(versions, ",")), objectVersions(), definitionsToo, forRows)
+	EXCEPT SELECT v FROM (%s) o) gone WHERE %t OR starts_with(v, '%s') LIMIT 1;`, literal(strings.Join(versions, ",")), objectVersionsSQL(), definitionsToo, scopeRows)
 }
 
 // lockCatalogRows returns statements that lock the catalog rows of a scope without waiting, and print objects that are being changed.
-func lockCatalogRows(s scope) string {
+func lockCatalogRows(s dumpScope) string {
 	var b strings.Builder
 	for _, c := range catalogs {
 		if c.lockRows && c.scope == s {

@@ -26,7 +26,7 @@ func (m *Module) Distrust(ctx context.Context, in activate.Instance, damaged boo
 		return fmt.Errorf("cannot record whether database %q is damaged: either the database does not exist, or its service is still running and must be stopped first", c.name)
 	}
 	statements := ""
-	for end, d := range c.there { // replaced states lie on the same disk
+	for end, d := range c.there { // replaced databases are on the same disk, so they are not trusted either
 		if d.marks[markHolds] != "" && !d.damaged() {
 			statements += fmt.Sprintf("ALTER DATABASE %s RESET %s;\n", identifier(c.name+end), markHolds)
 		}

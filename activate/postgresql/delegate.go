@@ -10,7 +10,7 @@ import (
 // EXTENSION. These are delegated to the functions of package.sql. The text only selects what gets that help: a statement
 // that is not recognised runs as it is, with the owner's rights.
 
-// delegate is the key that those functions ask for.
+// delegate is the secret key that the privileged functions in package.sql require, and generates calls to them.
 type delegate string
 
 func (d delegate) call(function string, args ...string) string {
@@ -19,48 +19,48 @@ func (d delegate) call(function string, args ...string) string {
 
 // quote returns a literal that is valid in every client encoding.
 func (d delegate) quote(text string) string {
-	tag := fmt.Sprintf("$q%s%d$", d, len(text)) // what is quoted inside is shorter
+	tag := fmt.Sprintf("$q%s%d$", d, len(text)) // nested quotes are shorter, so their tags differ
 	return tag + text + tag
 }
 
-// syntax compiles a pattern for masked text. A space is any white space, and NAME a name, perhaps with its schema.
-func syntax(pattern string) *regexp.Regexp {
+// compileSQLPattern compiles a pattern for masked text. A space is any white space, and NAME a name, perhaps with its schema.
+func compileSQLPattern(pattern string) *regexp.Regexp {
 	return regexp.MustCompile("(?s)" + strings.NewReplacer(" ", `\s+`, "NAME", `[\w$%".]+`).Replace(pattern))
 }
 
-const verbs = `(CREATE|ALTER|DROP|COMMENT|GRANT|REVOKE|SET|RESET|REASSIGN|DO|EXECUTE)\b`
+const statementVerbsPattern = `(CREATE|ALTER|DROP|COMMENT|GRANT|REVOKE|SET|RESET|REASSIGN|DO|EXECUTE)\b`
 
 var (
-	inserts        = syntax(`(?i)^\s*INSERT`)
-	statementStart = syntax(`^\s*` + verbs)
-	blockStart     = syntax(`(?:^|\b(?:BEGIN|THEN|ELSE|LOOP)\b)\s*` + verbs)
+	inserts        = compileSQLPattern(`(?i)^\s*INSERT`)
+	statementStart = compileSQLPattern(`^\s*` + statementVerbsPattern)
+	blockStart     = compileSQLPattern(`(?:^|\b(?:BEGIN|THEN|ELSE|LOOP)\b)\s*` + statementVerbsPattern)
 
 	// Local statements affect only this database. Shared ones may affect others, which the server then refuses.
-	localStatement = syntax(`^((CREATE|ALTER|DROP|COMMENT ON) (EXTENSION|EVENT TRIGGER|PUBLICATION|CAST|OPERATOR (CLASS|FAMILY))\b|CREATE SERVER\b|` +
+	localStatement = compileSQLPattern(`^((CREATE|ALTER|DROP|COMMENT ON) (EXTENSION|EVENT TRIGGER|PUBLICATION|CAST|OPERATOR (CLASS|FAMILY))\b|CREATE SERVER\b|` +
 		`ALTER TABLE (IF EXISTS )?(ONLY )?NAME (EN|DIS)ABLE TRIGGER ALL\s*$|(RE)?SET (SESSION |LOCAL )?SESSION_REPLICATION_ROLE\b)`)
-	sharedStatement = syntax(`^((CREATE|ALTER|DROP|COMMENT ON) (ROLE|USER|GROUP)|ALTER DATABASE|GRANT|REVOKE)\b`)
-	neverDelegated  = syntax(`^(\w+ USER MAPPING|ALTER (TABLESPACE|SUBSCRIPTION|FOREIGN DATA)|(GRANT|REVOKE)\b.*\bON PARAMETER NAME(\s*,\s*NAME)* (TO|FROM))\b`)
-	makesObjects    = syntax(`^CREATE (EXTENSION|SERVER)\b|\bOWNER TO\b`)
+	sharedStatement = compileSQLPattern(`^((CREATE|ALTER|DROP|COMMENT ON) (ROLE|USER|GROUP)|ALTER DATABASE|GRANT|REVOKE)\b`)
+	neverDelegated  = compileSQLPattern(`^(\w+ USER MAPPING|ALTER (TABLESPACE|SUBSCRIPTION|FOREIGN DATA)|(GRANT|REVOKE)\b.*\bON PARAMETER NAME(\s*,\s*NAME)* (TO|FROM))\b`)
+	makesObjects    = compileSQLPattern(`^CREATE (EXTENSION|SERVER)\b|\bOWNER TO\b`)
 
-	changesOwner   = syntax(`^ALTER [^,(]*(?:\([^()]*\))?\s*\bOWNER TO (NAME)\s*$`)
-	actsAsRole     = syntax(`^(?:SET (?:SESSION |LOCAL )?ROLE(?: TO|\s*=)?|CREATE SCHEMA\b.*?\bAUTHORIZATION|ALTER DEFAULT PRIVILEGES\b.*?\bFOR (?:ROLE|USER)) (NAME|'_*')`)
-	actsAsUser     = syntax(`^(?:RE)?SET (?:LOCAL )?(SESSION AUTHORIZATION)\b`)
-	noRole         = syntax(`^(NONE|DEFAULT|CURRENT_USER|CURRENT_ROLE|SESSION_USER)$`)
-	namesRoles     = syntax(`^(?:DROP|REASSIGN) OWNED BY (NAME)`)
-	changesRoutine = syntax(`^(?:CREATE OR REPLACE|ALTER|COMMENT ON) (?:FUNCTION|PROCEDURE|ROUTINE) (NAME)`)
-	doBlock        = syntax(`^DO\s*(?:LANGUAGE (?:PLPGSQL|'_{7}')\s*)?(\$_*\$)\s*(?:LANGUAGE (?:PLPGSQL|'_{7}')\s*)?$`)
-	maskedLiteral  = syntax(`'_*'|\$_*\$`)
+	changesOwner   = compileSQLPattern(`^ALTER [^,(]*(?:\([^()]*\))?\s*\bOWNER TO (NAME)\s*$`)
+	actsAsRole     = compileSQLPattern(`^(?:SET (?:SESSION |LOCAL )?ROLE(?: TO|\s*=)?|CREATE SCHEMA\b.*?\bAUTHORIZATION|ALTER DEFAULT PRIVILEGES\b.*?\bFOR (?:ROLE|USER)) (NAME|'_*')`)
+	actsAsUser     = compileSQLPattern(`^(?:RE)?SET (?:LOCAL )?(SESSION AUTHORIZATION)\b`)
+	noRole         = compileSQLPattern(`^(NONE|DEFAULT|CURRENT_USER|CURRENT_ROLE|SESSION_USER)$`)
+	namesRoles     = compileSQLPattern(`^(?:DROP|REASSIGN) OWNED BY (NAME)`)
+	changesRoutine = compileSQLPattern(`^(?:CREATE OR REPLACE|ALTER|COMMENT ON) (?:FUNCTION|PROCEDURE|ROUTINE) (NAME)`)
+	doBlock        = compileSQLPattern(`^DO\s*(?:LANGUAGE (?:PLPGSQL|'_{7}')\s*)?(\$_*\$)\s*(?:LANGUAGE (?:PLPGSQL|'_{7}')\s*)?$`)
+	maskedLiteral  = compileSQLPattern(`'_*'|\$_*\$`)
 )
 
-// rewrite returns a query in which the statements that need help ask for it.
+// rewrite returns the query with each statement that needs superuser rights replaced by a call to a function of package.sql.
 func (d delegate) rewrite(query string) string {
-	if inserts.MatchString(query) || !statementStart.MatchString(mask(query)) { // most of a dump is INSERTs
+	if inserts.MatchString(query) || !statementStart.MatchString(maskQuotesAndComments(query)) { // most of a dump is INSERTs
 		return query
 	}
 	return eachStatement(query, statementStart, func(text, bare string) string {
 		if at := doBlock.FindStringSubmatchIndex(bare); at != nil {
 			from, to := inQuotes(text, at[2], at[3])
-			return text[:from] + eachStatement(text[from:to], blockStart, d.inBlock) + text[to:]
+			return text[:from] + eachStatement(text[from:to], blockStart, d.delegateInBlock) + text[to:]
 		}
 		if at := actsAsUser.FindStringSubmatchIndex(bare); at != nil {
 			role := "ROLE"
@@ -72,15 +72,15 @@ func (d delegate) rewrite(query string) string {
 		if at := changesRoutine.FindStringSubmatchIndex(bare); at != nil && !changesOwner.MatchString(bare) {
 			return "SELECT " + d.call("take", d.quote(text[at[2]:at[3]])) + ";\n" + text
 		}
-		if helped := d.help(text, bare); helped != text {
+		if helped := d.delegateStatement(text, bare); helped != text {
 			return "DO " + d.quote("BEGIN "+helped+"\n; END")
 		}
 		return text
 	})
 }
 
-// help returns a statement as PL/pgSQL that asks for the help that it needs, or else unchanged.
-func (d delegate) help(text, bare string) string {
+// delegateStatement returns PL/pgSQL that runs a statement through a privileged function, or the unchanged text if that is not needed.
+func (d delegate) delegateStatement(text, bare string) string {
 	withRole := func(at []int) string {
 		role := text[at[2]:at[3]]
 		if role[0] == '\'' {
@@ -94,7 +94,7 @@ func (d delegate) help(text, bare string) string {
 	if at := namesRoles.FindStringSubmatchIndex(bare); at != nil && !noRole.MatchString(bare[at[2]:at[3]]) {
 		return "PERFORM " + d.call("role", d.quote(text[at[2]:at[3]])) + "; " + text
 	}
-	function := functionFor(bare)
+	function := privilegedFunctionFor(bare)
 	if function == "" {
 		return text
 	}
@@ -107,18 +107,18 @@ func (d delegate) help(text, bare string) string {
 	return d.perform(function, d.quote(text), bare)
 }
 
-// inBlock is help for a statement of a DO block. An EXECUTE is recognised by the literals in its expression.
-func (d delegate) inBlock(text, bare string) string {
+// delegateInBlock is delegateStatement for a statement in a DO block. An EXECUTE is recognised by the literals in its expression.
+func (d delegate) delegateInBlock(text, bare string) string {
 	if !strings.HasPrefix(bare, "EXECUTE") {
-		return d.help(text, bare)
+		return d.delegateStatement(text, bare)
 	}
 	var pieces []string
 	for _, at := range maskedLiteral.FindAllStringIndex(bare, -1) {
 		from, to := inQuotes(text, at[0], at[1])
 		pieces = append(pieces, text[from:to])
 	}
-	template := strings.Trim(mask(strings.Join(pieces, "x")), "; \t\r\n")
-	if functionFor(template) != "" && !strings.Contains(template, ";") {
+	template := strings.Trim(maskQuotesAndComments(strings.Join(pieces, "x")), "; \t\r\n")
+	if privilegedFunctionFor(template) != "" && !strings.Contains(template, ";") {
 		return d.perform("guard", text[len("EXECUTE"):]+"\n", template)
 	}
 	return text
@@ -132,8 +132,8 @@ func (d delegate) perform(function, expression, bare string) string {
 	return calls
 }
 
-// functionFor names the function of package.sql that runs a statement; "" if the owner does.
-func functionFor(bare string) string {
+// privilegedFunctionFor names the function of package.sql that runs a statement; "" if the owner does.
+func privilegedFunctionFor(bare string) string {
 	switch {
 	case neverDelegated.MatchString(bare):
 	case sharedStatement.MatchString(bare):

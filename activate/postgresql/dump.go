@@ -55,7 +55,7 @@ func (m *Module) DumpInto(ctx context.Context, in activate.Instance, dir string,
 	}
 	var p activate.Payload
 	err = c.admit(ctx, name, func() (err error) {
-		p, err = dump(ctx, c.server, name, dir, large, lockPatience)
+		p, err = dump(ctx, c.server, name, dir, large, dumpLockTimeout)
 		return err
 	})
 	if err == nil && name != c.name {
@@ -107,12 +107,12 @@ func (s server) pgDumpCommand(name, snapshot string, sections ...string) runner.
 }
 
 // pgDump writes a section, and calls each as copyDump does.
-func (a *attempt) pgDump(ctx context.Context, w io.Writer, snapshot string, each func([]byte, bool), section string) error {
+func (a *dumpAttempt) pgDump(ctx context.Context, w io.Writer, snapshot string, each func([]byte, bool), section string) error {
 	c := a.pgDumpCommand(a.name, snapshot, section)
 	if a.restrict {
 		c.Args = append(c.Args, "--restrict-key="+key)
 	}
-	out := &sectionWriter{w: w, suited: a.major >= timeoutSince}
+	out := &sectionWriter{w: w, suited: a.major >= transactionTimeoutVersion}
 	if err := runner.Pipe(ctx, c, func(r io.Reader) error { return copyDump(out, r, each) }); err != nil {
 		return err
 	}
@@ -175,7 +175,7 @@ const (
 	maxTrailer = len(complete) + 200
 )
 
-// sectionWriter does to a stream what suitHeader does to a file, and holds back its last bytes for end.
+// sectionWriter does to a stream what adaptDumpHeader does to a file, and holds back its last bytes for end.
 type sectionWriter struct {
 	w      io.Writer
 	held   []byte

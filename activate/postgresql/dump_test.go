@@ -173,19 +173,22 @@ func replacedTables(t *testing.T, c *cluster) {
 
 	succeed(t, run("BEGIN; LOCK a;"))
 	ended := make(chan error, 1)
-	go func() { _, err := g.find(pinned + beginGuard + lockRelations(withRows, time.Minute)); ended <- err }()
+	go func() {
+		_, err := g.find(pinned + beginGuard + lockRelations(relationsWithRows, time.Minute))
+		ended <- err
+	}()
 	c.awaitRow(t, in, "SELECT pid FROM pg_stat_activity WHERE datname = 'replaced' AND wait_event_type = 'Lock'")
 	succeed(t, run(replace), <-ended)
 	holdsSuccessor("during the pass")
 
 	_, err = g.query("ROLLBACK;")
 	succeed(t, err, run(`BEGIN; LOCK "b c";`))
-	busy, err := g.find(beginGuard + lockRelations(withRows, 0))
+	busy, err := g.find(beginGuard + lockRelations(relationsWithRows, 0))
 	if err != nil || busy == nil {
 		t.Fatalf("no table is busy: %v", err)
 	}
 	succeed(t, run(replace))
-	_, err = g.find("ROLLBACK;\n" + beginGuard + busy.await(time.Minute))
+	_, err = g.find("ROLLBACK;\n" + beginGuard + busy.awaitLockSQL(time.Minute))
 	succeed(t, err)
 	holdsSuccessor("before the wait")
 }
@@ -198,7 +201,7 @@ func vacuumFull(t *testing.T, c *cluster) {
 	in.Settings["postgresqlPrograms"] = dir
 	to, ended := t.TempDir(), make(chan error, 1)
 	go func() { _, err := m.Dump(t.Context(), in, to, false); ended <- err }()
-	c.awaitRow(t, in, "SELECT pid FROM pg_locks WHERE relation = '"+baton+"'::regclass AND "+inThisDatabase)
+	c.awaitRow(t, in, "SELECT pid FROM pg_locks WHERE relation = '"+handshakeCatalog+"'::regclass AND "+inThisDatabase)
 	c.answer(t, in, "SET lock_timeout = '1min'; VACUUM FULL pg_class; INSERT INTO done DEFAULT VALUES")
 	succeed(t, <-ended)
 }
@@ -236,7 +239,7 @@ break" AS SELECT 1 AS i; CREATE TABLE h (i int) PARTITION BY HASH (i);
 
 func TestInventoryIsBounded(t *testing.T) {
 	t.Parallel()
-	const n = maxInventory / 40
+	const n = maxInventoryBytes / 40
 	facts := func(from, step int) map[string]string {
 		v, facts := newInventory(), map[string]string{}
 		for i := range n {

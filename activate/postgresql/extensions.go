@@ -13,15 +13,15 @@ import (
 	"github.com/isonomia-mesh/isonomia/activate/runner"
 )
 
-// extension has what pg_dump omits of one.
+// extension holds the properties of an extension that pg_dump omits.
 type extension struct {
 	Name    string `json:"name"`
 	Version string `json:"version"`
 	Owner   string `json:"owner"`
 }
 
-// sameVersions returns the versions of those extensions that the server can install as the source had them.
-func (s server) sameVersions(ctx context.Context, d *description) (map[string]string, error) {
+// installableExtensionVersions returns the versions of those extensions that the server can install as the source had them.
+func (s server) installableExtensionVersions(ctx context.Context, d *description) (map[string]string, error) {
 	versions := map[string]string{}
 	if len(d.Extensions) == 0 {
 		return versions, nil
@@ -35,9 +35,9 @@ func (s server) sameVersions(ctx context.Context, d *description) (map[string]st
 	return versions, err
 }
 
-// giveExtension returns a statement that lets a role update and drop a trusted extension, as if it had created it. The
+// setExtensionOwnerSQL returns a statement that lets a role update and drop a trusted extension, as if it had created it. The
 // server has no ALTER EXTENSION OWNER.
-func giveExtension(name, owner string) string {
+func setExtensionOwnerSQL(name, owner string) string {
 	return fmt.Sprintf(`WITH given AS (UPDATE pg_extension e SET extowner = r.oid FROM pg_roles r WHERE extname = %s AND rolname = %s AND NOT rolsuper
 	AND (extname, extversion) IN (SELECT name, version FROM pg_available_extension_versions WHERE trusted OR NOT superuser) RETURNING e.tableoid AS class, e.oid AS id, extowner),
 here AS (SELECT oid AS db FROM pg_database WHERE datname = current_database()),
@@ -46,8 +46,8 @@ INSERT INTO pg_shdepend SELECT db, class, id, 0, 'pg_authid'::regclass, extowner
 `, literal(name), literal(owner))
 }
 
-// harmless extensions need a superuser to install them, but give other roles no access to files, programs or other databases.
-var harmless = []string{"amcheck", "autoinc", "bloom", "dict_xsyn", "earthdistance", "file_fdw", "insert_username", "intagg", "moddatetime", "pageinspect", "pg_buffercache",
+// harmlessExtensions extensions need a superuser to install them, but give other roles no access to files, programs or other databases.
+var harmlessExtensions = []string{"amcheck", "autoinc", "bloom", "dict_xsyn", "earthdistance", "file_fdw", "insert_username", "intagg", "moddatetime", "pageinspect", "pg_buffercache",
 	"pg_freespacemap", "pg_prewarm", "pg_stat_statements", "pg_visibility", "pgrowlocks", "pgstattuple", "postgis", "postgis_topology", "postgres_fdw", "sslinfo", "vector"}
 
 // allowedExtensions returns those that an archive may have. The operator has agreed to the ones in the present database.
@@ -62,10 +62,10 @@ func (c component) allowedExtensions(ctx context.Context) ([]string, error) {
 			return err
 		})
 	}
-	return slices.Concat(harmless, trusted, strings.Fields(present)), err
+	return slices.Concat(harmlessExtensions, trusted, strings.Fields(present)), err
 }
 
-// refusedExtensionError says nothing against the archive: another database may allow the extension.
+// refusedExtensionError reports an extension that is not allowed here. It does not mean that the archive is damaged.
 type refusedExtensionError struct{ name string }
 
 func (e refusedExtensionError) Error() string {
@@ -98,7 +98,7 @@ func (a *archive) installExtensions(ctx context.Context, path string) error {
 			refused = refusedExtensionError{name}
 		} else if !seen[name] {
 			seen[name] = true
-			script.WriteString(a.install(name, plainName(unquote(found[3]))))
+			script.WriteString(a.install(name, sanitizeName(unquote(found[3]))))
 		}
 		return ""
 	})
@@ -121,10 +121,10 @@ func (a *archive) install(name, schema string) string {
 		version = " VERSION " + literal(v)
 	}
 	return fmt.Sprintf("SELECT format('CREATE SCHEMA %%I AUTHORIZATION %%I', %[1]s, %[2]s) WHERE NOT EXISTS (SELECT FROM pg_namespace WHERE nspname = %[1]s) \\gexec\n", literal(schema), literal(a.ownerRole())) +
-		fmt.Sprintf("CREATE EXTENSION IF NOT EXISTS %s SCHEMA %s%s;\n", identifier(name), identifier(schema), version) + giveExtension(name, owner)
+		fmt.Sprintf("CREATE EXTENSION IF NOT EXISTS %s SCHEMA %s%s;\n", identifier(name), identifier(schema), version) + setExtensionOwnerSQL(name, owner)
 }
 
-// plainName removes the bytes with which an archive's text could leave its quotes in psql.
-func plainName(s string) string {
+// sanitizeName removes the bytes with which an archive's text could leave its quotes in psql.
+func sanitizeName(s string) string {
 	return strings.ToValidUTF8(strings.ReplaceAll(s, "\x00", ""), "?")
 }

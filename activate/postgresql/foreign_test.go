@@ -99,7 +99,7 @@ func withoutRestrict(t *testing.T, c *cluster, in activate.Instance, payload str
 }
 
 func plainArchive() *archive {
-	return component{name: "db"}.newArchive("", "", &mender{of: &description{}, imported: true}, serverRoles{})
+	return component{name: "db"}.newArchive("", "", &dumpFixer{of: &description{}, imported: true}, serverRoles{})
 }
 
 func TestWithoutOwners(t *testing.T) {

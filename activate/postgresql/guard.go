@@ -11,25 +11,24 @@ import (
 )
 
 const (
-	watchEvery = 50 * time.Millisecond
-	workerWait = time.Second // for a lock that the guard cannot take beforehand, such as that of an index
+	guardPollInterval = 50 * time.Millisecond
+	workerLockTimeout = time.Second // for a lock that the guard cannot take beforehand, such as that of an index
 )
 
 // errDisturbed ends one attempt at a dump. The next may succeed at once.
 var errDisturbed = errors.New("the dump was disturbed by other activity in the database")
 
-// guard is the session that keeps a database's definitions still while the workers, pg_dump and the fingerprint, read them.
-// It takes its locks before the snapshot, because TRUNCATE and rewrites hide a table's rows from older snapshots.
-// DESIGN.md says why it causes no deadlock.
+// guard is the session whose locks keep a database's schema unchanged while the workers (pg_dump and the fingerprint query) read it. It locks before
+// the snapshot is taken, because TRUNCATE and table rewrites hide rows from older snapshots. DESIGN.md explains why it causes no deadlock.
 type guard struct {
 	*transaction
 	strict   bool     // it also locks catalog rows
 	versions []string // of the objects in the snapshot
-	released bool     // the locks forDefinitions
+	released bool     // true once the locks of scopeDefinitions are released
 }
 
-// object is a row of a catalog.
-type object struct {
+// catalogObject is a row of a catalog.
+type catalogObject struct {
 	catalog  string
 	oid      int64
 	row      bool   // the lock in question is on that row, not on the relation that it describes
@@ -37,16 +36,16 @@ type object struct {
 }
 
 // find returns the first object that statements print; nil if there is none.
-func (g *guard) find(statements string) (*object, error) {
+func (g *guard) find(statements string) (*catalogObject, error) {
 	rows, err := g.query(statements)
 	if err != nil || len(rows) == 0 {
 		return nil, err
 	}
 	oid, err := rows[0].Count(1)
-	return &object{rows[0].Text(0), oid, rows[0].Text(2) == "true", rows[0].Text(3)}, err
+	return &catalogObject{rows[0].Text(0), oid, rows[0].Text(2) == "true", rows[0].Text(3)}, err
 }
 
-// beginGuard lends plpgsql to a database that has dropped it. The transaction is never committed.
+// beginGuard begins the guard's transaction, and installs plpgsql if the database lacks it. The transaction is never committed.
 const beginGuard = `BEGIN; SET LOCAL session_replication_role = replica; SET LOCAL lock_timeout = 500;
 SELECT 'CREATE EXTENSION plpgsql' WHERE NOT EXISTS (SELECT FROM pg_language WHERE lanname = 'plpgsql') \gexec
 `
@@ -69,34 +68,34 @@ func lockRelations(condition string, wait time.Duration) string {
 		WHEN syntax_error_or_access_rule_violation OR invalid_schema_name OR object_not_in_prerequisite_state OR internal_error THEN NULL;
 	END; END LOOP; END $$;
 SELECT busy FROM current_setting('guard.busy') busy WHERE busy <> '';
-`, condition, inUserSchema, max(1, wait.Milliseconds()), notGranted)
+`, condition, inUserSchema, max(1, wait.Milliseconds()), lockFailureConditions)
 }
 
 // nameHash identifies a relation across its replacements, whatever bytes its name has.
 const nameHash = "hashtextextended(relname::text, relnamespace::bigint)::text"
 
-// notGranted is how a wait for a lock fails. A timeout at the moment of the grant is reported as a cancellation.
-const notGranted = "lock_not_available OR deadlock_detected OR query_canceled"
+// lockFailureConditions is how a wait for a lock fails. A timeout at the moment of the grant is reported as a cancellation.
+const lockFailureConditions = "lock_not_available OR deadlock_detected OR query_canceled"
 
 const (
-	withRows    = "relkind IN ('r', 'p', 'S')"
-	withoutRows = "relkind IN ('v', 'm', 'f')"
+	relationsWithRows    = "relkind IN ('r', 'p', 'S')"
+	relationsWithoutRows = "relkind IN ('v', 'm', 'f')"
 )
 
-// await returns statements that wait for the lock on o alone, or on the relation that has replaced it.
-func (o object) await(wait time.Duration) string {
+// awaitLockSQL returns statements that wait for the lock on o alone, or on the relation that has replaced it.
+func (o catalogObject) awaitLockSQL(wait time.Duration) string {
 	if !o.row {
 		return lockRelations(fmt.Sprintf("oid = (SELECT oid FROM pg_class WHERE oid = %d OR %s = %s ORDER BY oid <> %[1]d LIMIT 1)", o.oid, nameHash, literal(o.nameHash)), wait)
 	}
 	return fmt.Sprintf(`DO $$ BEGIN SET LOCAL lock_timeout = %d; PERFORM FROM %s WHERE oid = %d FOR SHARE; SET LOCAL lock_timeout = 500; EXCEPTION WHEN %s THEN END $$;`+"\n",
-		max(1, wait.Milliseconds()), identifier(o.catalog), o.oid, notGranted)
+		max(1, wait.Milliseconds()), identifier(o.catalog), o.oid, lockFailureConditions)
 }
 
 // lock takes all locks or none. If one is not free it releases the others, waits for that one, and tries the others again.
 func (g *guard) lock(patience time.Duration) error {
-	rows, definitions := lockRelations(withRows, 0), lockRelations(withoutRows, 0)
+	rows, definitions := lockRelations(relationsWithRows, 0), lockRelations(relationsWithoutRows, 0)
 	if g.strict {
-		rows, definitions = rows+lockCatalogRows(forRows), definitions+lockCatalogRows(forDefinitions)
+		rows, definitions = rows+lockCatalogRows(scopeRows), definitions+lockCatalogRows(scopeDefinitions)
 	}
 	deadline := time.Now().Add(patience)
 	for first := pinned + beginGuard; ; {
@@ -105,25 +104,25 @@ func (g *guard) lock(patience time.Duration) error {
 			return err
 		}
 		if time.Now().After(deadline) {
-			return g.locked(activate.ErrBusy, *busy)
+			return g.lockedError(activate.ErrBusy, *busy)
 		}
-		first = "ROLLBACK;\n" + beginGuard + busy.await(time.Until(deadline))
+		first = "ROLLBACK;\n" + beginGuard + busy.awaitLockSQL(time.Until(deadline))
 	}
 }
 
-// cover extends the locks to the relations that were created just before the snapshot.
-func (g *guard) cover(versions []string) error {
+// lockNewRelations extends the locks to the relations that were created just before the snapshot.
+func (g *guard) lockNewRelations(versions []string) error {
 	g.versions = versions
-	busy, err := g.find(lockRelations("("+withRows+" OR "+withoutRows+")", 0))
+	busy, err := g.find(lockRelations("("+relationsWithRows+" OR "+relationsWithoutRows+")", 0))
 	if err != nil || busy == nil {
 		return err
 	}
-	return g.locked(errDisturbed, *busy)
+	return g.lockedError(errDisturbed, *busy)
 }
 
 // check returns errDisturbed if an object that the workers depend on is no longer as in the snapshot.
 func (g *guard) check() error {
-	o, err := g.find(findChanged(g.versions, !g.released))
+	o, err := g.find(changedObjectSQL(g.versions, !g.released))
 	if err != nil || o == nil {
 		return err
 	}
@@ -141,7 +140,7 @@ func (g *guard) release() error {
 }
 
 // name returns an expression that describes o to a person.
-func (o object) name() string {
+func (o catalogObject) name() string {
 	described := "tableoid, oid"
 	if o.catalog == "pg_enum" {
 		described = "'pg_type'::regclass, enumtypid"
@@ -149,8 +148,8 @@ func (o object) name() string {
 	return fmt.Sprintf("coalesce((SELECT pg_describe_object(%s, 0) FROM %s WHERE oid = %d), %s)", described, identifier(o.catalog), o.oid, literal("an entry of "+o.catalog))
 }
 
-// locked returns an error that names o and those who lock it. It omits their queries, which may hold secrets.
-func (g *guard) locked(kind error, o object) error {
+// lockedError returns an error that names o and those who lock it. It omits their queries, which may hold secrets.
+func (g *guard) lockedError(kind error, o catalogObject) error {
 	return g.explain(kind, fmt.Sprintf(`%s || ' is locked by ' || coalesce((SELECT string_agg(who, ' and ') FROM (SELECT DISTINCT granted, CASE WHEN l.pid IS NULL
 	THEN (SELECT format('the prepared transaction %%L', gid) FROM pg_prepared_xacts JOIN pg_locks x ON x.transactionid = transaction WHERE x.virtualtransaction = l.virtualtransaction LIMIT 1)
 	ELSE format('process %%s (user %%L, application %%L, in a transaction for %%s%%s)', l.pid, usename, application_name, date_trunc('second', clock_timestamp() - xact_start),
@@ -162,38 +161,38 @@ func (g *guard) locked(kind error, o object) error {
 
 const inThisDatabase = "database = (SELECT oid FROM pg_database WHERE datname = current_database())"
 
-// freshActivity makes pg_stat_activity current, which is otherwise read once in a transaction. It prints an empty line.
-const freshActivity = "SELECT pg_stat_clear_snapshot();\n"
+// refreshActivitySQL makes pg_stat_activity current, which is otherwise read once in a transaction. It prints an empty line.
+const refreshActivitySQL = "SELECT pg_stat_clear_snapshot();\n"
 
 // explain returns an error of a kind, with the value of an expression as its reason.
 func (g *guard) explain(kind error, expression string) error {
-	rows, err := g.query(freshActivity + "SELECT json_build_array(" + expression + ");")
+	rows, err := g.query(refreshActivitySQL + "SELECT json_build_array(" + expression + ");")
 	if err != nil || len(rows) == 0 {
 		return errors.Join(kind, err)
 	}
 	return fmt.Errorf("%w: %s", kind, rows[0].Text(0))
 }
 
-// baton is a catalog that each worker reads before it locks a table, and that applications have little use for.
-const baton = "pg_foreign_table"
+// handshakeCatalog is a catalog that each worker reads before it locks a table, and that applications rarely use. See overtakeWaitersSQL.
+const handshakeCatalog = "pg_foreign_table"
 
-// overtake moves workers ahead of the applications that wait for the guard. The server does not know that the guard needs the
+// overtakeWaitersSQL moves workers ahead of the applications that wait for the guard. The server does not know that the guard needs the
 // workers, until the guard asks for a lock that they hold. Its deadlock detector then reorders the queues, and aborts nobody.
-const overtake = `DO $$ BEGIN SET LOCAL lock_timeout = 5; LOCK ` + baton + `; RAISE lock_not_available; EXCEPTION WHEN ` + notGranted + ` THEN END $$;`
+const overtakeWaitersSQL = `DO $$ BEGIN SET LOCAL lock_timeout = 5; LOCK ` + handshakeCatalog + `; RAISE lock_not_available; EXCEPTION WHEN ` + lockFailureConditions + ` THEN END $$;`
 
-const workers = "FROM pg_stat_activity WHERE application_name = current_setting('application_name') AND pid <> pg_backend_pid()"
+const workerSessionsSQL = "FROM pg_stat_activity WHERE application_name = current_setting('application_name') AND pid <> pg_backend_pid()"
 
-// listWaiting prints for each waiting worker: its process, the relation, whether it only stands in a queue behind other waiters, and
+// waitingWorkersSQL prints for each waiting worker: its process, the relation, whether it only stands in a queue behind other waiters, and
 // whether its wait, or overtaking, could be part of a true deadlock. It reads pg_locks, which is costly, only if a worker waits.
-const listWaiting = `WITH locks AS MATERIALIZED (TABLE pg_locks), waits AS (SELECT pid, relation FROM locks WHERE NOT granted)
-SELECT json_build_array(pid, coalesce(relation, 0), holders = '{}', EXISTS (SELECT FROM waits a WHERE a.pid = ANY (holders) OR a.pid NOT IN (SELECT pid ` + workers + `)
-	AND a.pid IN (SELECT pid FROM locks WHERE relation = '` + baton + `'::regclass AND ` + inThisDatabase + `)))
+const waitingWorkersSQL = `WITH locks AS MATERIALIZED (TABLE pg_locks), waits AS (SELECT pid, relation FROM locks WHERE NOT granted)
+SELECT json_build_array(pid, coalesce(relation, 0), holders = '{}', EXISTS (SELECT FROM waits a WHERE a.pid = ANY (holders) OR a.pid NOT IN (SELECT pid ` + workerSessionsSQL + `)
+	AND a.pid IN (SELECT pid FROM locks WHERE relation = '` + handshakeCatalog + `'::regclass AND ` + inThisDatabase + `)))
 FROM waits w, LATERAL (SELECT ARRAY(SELECT unnest(pg_blocking_pids(w.pid)) EXCEPT SELECT pid FROM waits WHERE relation = w.relation) AS holders) h
-WHERE EXISTS (SELECT ` + workers + ` AND wait_event_type = 'Lock') AND pid IN (SELECT pid ` + workers + `);`
+WHERE EXISTS (SELECT ` + workerSessionsSQL + ` AND wait_event_type = 'Lock') AND pid IN (SELECT pid ` + workerSessionsSQL + `);`
 
-// wantedCatalog prints a catalog for which VACUUM FULL or REINDEX waits on the dump. Meanwhile nobody can connect, not even a worker.
-const wantedCatalog = freshActivity + `SELECT json_build_array('pg_class', relation) FROM pg_locks WHERE EXISTS (SELECT FROM pg_stat_activity WHERE wait_event = 'relation')
-	AND CASE WHEN NOT granted AND mode = 'AccessExclusiveLock' AND relation < 16384 THEN pg_blocking_pids(pid) && (ARRAY(SELECT pid ` + workers + `) || pg_backend_pid()) END;`
+// blockedCatalogSQL prints a catalog for which VACUUM FULL or REINDEX waits on the dump. Meanwhile nobody can connect, not even a worker.
+const blockedCatalogSQL = refreshActivitySQL + `SELECT json_build_array('pg_class', relation) FROM pg_locks WHERE EXISTS (SELECT FROM pg_stat_activity WHERE wait_event = 'relation')
+	AND CASE WHEN NOT granted AND mode = 'AccessExclusiveLock' AND relation < 16384 THEN pg_blocking_pids(pid) && (ARRAY(SELECT pid ` + workerSessionsSQL + `) || pg_backend_pid()) END;`
 
 // waiter is a worker that waits for a relation.
 type waiter struct {
@@ -210,16 +209,16 @@ func (g *guard) watch(ctx context.Context, done <-chan struct{}) error {
 			return context.Cause(ctx)
 		case <-ctx.Done():
 			return context.Cause(ctx)
-		case <-time.After(watchEvery):
+		case <-time.After(guardPollInterval):
 		}
-		wanted, err := g.find(wantedCatalog)
+		wanted, err := g.find(blockedCatalogSQL)
 		if err != nil {
 			return err
 		}
 		if wanted != nil {
-			return g.locked(errDisturbed, *wanted)
+			return g.lockedError(errDisturbed, *wanted)
 		}
-		rows, err := g.query(listWaiting)
+		rows, err := g.query(waitingWorkersSQL)
 		if err == nil {
 			since, err = g.unblock(rows, since)
 		}
@@ -229,7 +228,7 @@ func (g *guard) watch(ctx context.Context, done <-chan struct{}) error {
 	}
 }
 
-// unblock acts on the answer to listWaiting. It returns since when each worker has waited, or errDisturbed to give way.
+// unblock acts on the answer to waitingWorkersSQL. It returns since when each worker has waited, or errDisturbed to give way.
 func (g *guard) unblock(waiting []dbserver.Row, before map[waiter]time.Time) (since map[waiter]time.Time, err error) {
 	since, queued := map[waiter]time.Time{}, false
 	for _, row := range waiting {
@@ -240,18 +239,18 @@ func (g *guard) unblock(waiting []dbserver.Row, before map[waiter]time.Time) (si
 		if since[w] = before[w]; since[w].IsZero() {
 			since[w] = time.Now()
 		}
-		if row.Text(3) == "true" || time.Since(since[w]) > workerWait {
-			return nil, g.locked(errDisturbed, object{catalog: "pg_class", oid: w.relation})
+		if row.Text(3) == "true" || time.Since(since[w]) > workerLockTimeout {
+			return nil, g.lockedError(errDisturbed, catalogObject{catalog: "pg_class", oid: w.relation})
 		}
 		queued = queued || row.Text(2) == "true"
 	}
 	if queued {
-		_, err = g.query(overtake)
+		_, err = g.query(overtakeWaitersSQL)
 	}
 	return since, err
 }
 
-// dismiss ends the workers' sessions. A session that waits or computes keeps its locks when only its client is killed.
-func (g *guard) dismiss() {
-	_, _ = g.query(freshActivity + "SELECT json_build_array(pg_terminate_backend(pid)) " + workers + ";") // it fails if the server has gone
+// terminateWorkers ends the workers' sessions. A session that waits or computes keeps its locks when only its client is killed.
+func (g *guard) terminateWorkers() {
+	_, _ = g.query(refreshActivitySQL + "SELECT json_build_array(pg_terminate_backend(pid)) " + workerSessionsSQL + ";") // it fails if the server has gone
 }

@@ -15,18 +15,18 @@ import (
 	"github.com/isonomia-mesh/isonomia/model/types"
 )
 
-// archive loads an imported payload. Only NAME.owner runs its text. The administrator takes names and values from it.
+// archive loads an imported, untrusted dump. Only the role NAME.owner runs its SQL; the administrator only takes names and values from it.
 type archive struct {
 	component
 	database, dir string
-	mender        *mender
-	source        string   // the name of the exported database; "": not known
+	mender        *dumpFixer
+	source        string   // the name of the exported database, or "" if unknown
 	owners        []string // the roles that may own its objects; NAME.owner is a member of each
-	begun         bool     // a raw dump has come to its first object
+	begun         bool     // true once a raw dump has reached its first CREATE statement
 }
 
 // newArchive decides which roles an archive may act as: new ones, and those without rights beyond this database.
-func (c component) newArchive(database, dir string, m *mender, on serverRoles) *archive {
+func (c component) newArchive(database, dir string, m *dumpFixer, on serverRoles) *archive {
 	a := &archive{component: c, database: database, dir: dir, mender: m, owners: []string{types.UsersRole(c.name)}}
 	for _, g := range m.of.Grants {
 		if name, ok := strings.CutSuffix(g.To, types.UsersRole("")); ok && g.Privilege == "CREATE" {
@@ -45,8 +45,8 @@ func (c component) newArchive(database, dir string, m *mender, on serverRoles) *
 	return a
 }
 
-// renamed returns the role here for one of the source. The module's roles are named after their database.
-func (a *archive) renamed(role string) string {
+// localRoleName maps a role of the source server to the role on this server. The module's own roles are named after their database.
+func (a *archive) localRoleName(role string) string {
 	of, _, isLogin := strings.Cut(role, types.LoginMark)
 	here := types.UsersRole(a.name)
 	if name, ok := strings.CutSuffix(role, ownerEnd); ok {
@@ -63,33 +63,33 @@ func (a *archive) renamed(role string) string {
 // ownerFor returns the role that gets the objects of a role of the source.
 func (a *archive) ownerFor(role string) string {
 	if a.mender.of.raw {
-		return a.heir()
+		return a.rawDumpOwner()
 	}
-	if role = a.renamed(role); slices.Contains(a.owners, role) {
+	if role = a.localRoleName(role); slices.Contains(a.owners, role) {
 		return role
 	}
 	return a.ownerRole()
 }
 
-// putRoles creates the missing roles without any login, and the memberships among the owners.
-func (a *archive) putRoles(ctx context.Context, on serverRoles) error {
+// createRoles creates the missing roles without any login, and the memberships among the owners.
+func (a *archive) createRoles(ctx context.Context, on serverRoles) error {
 	var create, grant strings.Builder
 	create.WriteString(made(a.ownerRole()) + made(types.UsersRole(a.name)))
-	for name, is := range on.has { // a package may act as more roles; Start gives those back
+	for name, is := range on.has { // revoke the shared roles that a package may act as; Start grants them again
 		if is.shared() && !a.manages(name) {
 			fmt.Fprintf(&create, "SELECT format('REVOKE %%s FROM %%s', roleid::regrole, member::regrole) FROM pg_auth_members WHERE (pg_get_userbyid(roleid), pg_get_userbyid(member)) = (%s, %s) \\gexec\n",
 				literal(name), literal(a.ownerRole()))
 		}
 	}
 	for _, r := range a.mender.of.Roles {
-		name := a.renamed(r.Name)
+		name := a.localRoleName(r.Name)
 		if _, exists := on.has[name]; !exists && slices.Contains(a.owners[1:], name) { // fails if another load has made it meanwhile
 			fmt.Fprintf(&create, "CREATE ROLE %s;\n", identifier(name))
 		} else {
 			create.WriteString(made(name))
 		}
 		for _, m := range r.memberships() {
-			m.Group, m.Admin = a.renamed(m.Group), false
+			m.Group, m.Admin = a.localRoleName(m.Group), false
 			if m.Group != name && slices.Contains(a.owners, name) && slices.Contains(a.owners, m.Group) {
 				grant.WriteString(m.grant(name, on.major))
 			}
@@ -104,11 +104,11 @@ func (a *archive) putRoles(ctx context.Context, on serverRoles) error {
 	return nil
 }
 
-// fill loads the archive into its empty database.
-func (a *archive) fill(ctx context.Context, on serverRoles, sections []section) error {
+// loadIntoEmptyDatabase loads the archive into its empty database.
+func (a *archive) loadIntoEmptyDatabase(ctx context.Context, on serverRoles, sections []section) error {
 	guard, err := a.restrict(ctx)
 	if err == nil {
-		err = a.putRoles(ctx, on)
+		err = a.createRoles(ctx, on)
 	}
 	if err == nil {
 		err = a.installExtensions(ctx, filepath.Join(a.dir, sections[0].file))
@@ -117,7 +117,7 @@ func (a *archive) fill(ctx context.Context, on serverRoles, sections []section) 
 		return err
 	}
 	err = a.asOwner(ctx, a.database, func(own server) error {
-		if guard == "" { // this psql obeys a dump's backslash commands: not as a user that the server trusts
+		if guard == "" { // this psql version executes a dump's backslash commands, so it must not run as a user that the server trusts
 			own.by, own.childless = runner.Nobody(), true
 			if a.by != nil { // that user cannot open a carrier's socket
 				addresses := slices.Collect(a.addresses(ctx))
@@ -128,25 +128,25 @@ func (a *archive) fill(ctx context.Context, on serverRoles, sections []section) 
 			return own.run(ctx, a.database, io.MultiReader(strings.NewReader(guard), r))
 		})
 	})
-	if on.has[a.ownerRole()].bypasses { // for the package's views; it cannot log in any more
+	if on.has[a.ownerRole()].bypasses { // the package's views need BYPASSRLS; the role can no longer log in
 		_, back := a.ask(context.WithoutCancel(ctx), "ALTER ROLE "+identifier(a.ownerRole())+" NOLOGIN BYPASSRLS;")
 		err = errors.Join(err, back)
 	}
 	if err == nil && a.mender.of.raw {
-		err = a.administer(ctx, a.database, a.handOver())
+		err = a.administer(ctx, a.database, a.transferOwnershipSQL())
 	}
 	if err != nil {
 		return err
 	}
-	_ = a.administer(ctx, a.database, analyse) // else autovacuum does it later
+	_ = a.administer(ctx, a.database, analyzeTablesSQL) // on failure, autovacuum analyses the tables later
 	if a.mender.of.Server == "" && !a.mender.of.raw {
 		return nil
 	}
-	return a.putProperties(ctx)
+	return a.applyDatabaseProperties(ctx)
 }
 
-// analyse gives the planner the statistics that a dump lacks. The server evaluates a table's expressions as its owner.
-const analyse = `SET synchronous_commit = off;
+// analyzeTablesSQL gives the planner the statistics that a dump lacks. The server evaluates a table's expressions as its owner.
+const analyzeTablesSQL = `SET synchronous_commit = off;
 SELECT format('ANALYZE %s', c.oid::regclass) FROM pg_class c JOIN pg_namespace n ON n.oid = relnamespace JOIN pg_roles r ON r.oid = relowner
 	WHERE relkind IN ('r', 'm', 'p') AND NOT relispartition AND NOT rolsuper AND ` + users + ` \gexec
 `
@@ -159,7 +159,7 @@ func (a *archive) load(ctx context.Context, sections []section, run func(io.Read
 			return err
 		}
 		defer f.Close()
-		return rewriting(f, change, run)
+		return withRewrittenDump(f, change, run)
 	}
 	for _, s := range sections {
 		if err := pass(s.file, a.withoutOwners); err != nil {
@@ -190,37 +190,37 @@ func (a *archive) load(ctx context.Context, sections []section, run func(io.Read
 }
 
 var (
-	ownership = regexp.MustCompile(`^(ALTER [^;]* OWNER TO |ALTER DEFAULT PRIVILEGES FOR ROLE )([^\s;]+)([^;]*;\s*)$`)
-	// omitted matches what only administrators may run, and \restrict and \unrestrict.
-	omitted      = regexp.MustCompile(`^((COMMENT ON EXTENSION |(RE)?SET SESSION AUTHORIZATION)[^;]*;|\\(un)?restrict .*)\s*$`)
-	publishesAll = regexp.MustCompile(`^(CREATE PUBLICATION (\S+)) FOR ALL TABLES( WITH [^;]*;\s*)$`)
-	createSchema = regexp.MustCompile(`^CREATE SCHEMA (\S+;\s*)$`)
-	grantees     = regexp.MustCompile(`^((?:GRANT|REVOKE|ALTER DEFAULT PRIVILEGES|CREATE POLICY \S+ ON \S+)[^;]*? (?:TO|FROM) )((?:[\w"]+, )*[\w"]+)([ ;](?s:.*))$`)
-	readsNames   = regexp.MustCompile(`^SET (client_encoding|search_path) = [^;]*;\s*$`)
+	ownershipPattern = regexp.MustCompile(`^(ALTER [^;]* OWNER TO |ALTER DEFAULT PRIVILEGES FOR ROLE )([^\s;]+)([^;]*;\s*)$`)
+	// adminOnlyPattern matches what only administrators may run, and \restrict and \unrestrict.
+	adminOnlyPattern       = regexp.MustCompile(`^((COMMENT ON EXTENSION |(RE)?SET SESSION AUTHORIZATION)[^;]*;|\\(un)?restrict .*)\s*$`)
+	publishesAll           = regexp.MustCompile(`^(CREATE PUBLICATION (\S+)) FOR ALL TABLES( WITH [^;]*;\s*)$`)
+	createSchema           = regexp.MustCompile(`^CREATE SCHEMA (\S+;\s*)$`)
+	granteesPattern        = regexp.MustCompile(`^((?:GRANT|REVOKE|ALTER DEFAULT PRIVILEGES|CREATE POLICY \S+ ON \S+)[^;]*? (?:TO|FROM) )((?:[\w"]+, )*[\w"]+)([ ;](?s:.*))$`)
+	nameResolutionSettings = regexp.MustCompile(`^SET (client_encoding|search_path) = [^;]*;\s*$`)
 )
 
 func (a *archive) withoutOwners(s dumpStatement) string {
 	if s.bare == "" {
 		return s.text
 	}
-	if ownership.MatchString(s.bare) || omitted.MatchString(s.bare) || a.mender.of.raw && a.needless(s) {
+	if ownershipPattern.MatchString(s.bare) || adminOnlyPattern.MatchString(s.bare) || a.mender.of.raw && a.shouldSkip(s) {
 		return ""
 	}
 	if f := s.find(createSchema); f != nil { // an extension may be in it already
 		return "CREATE SCHEMA IF NOT EXISTS " + f[1]
 	}
 	if f := s.find(publishesAll); f != nil { // needs a superuser, but runs no code
-		fmt.Fprintf(&a.mender.last, "UPDATE pg_publication SET puballtables = true WHERE pubname = %s;\n", a.mender.text(unquote(f[2])))
+		fmt.Fprintf(&a.mender.last, "UPDATE pg_publication SET puballtables = true WHERE pubname = %s;\n", a.mender.textExpression(unquote(f[2])))
 		return f[1] + f[3]
 	}
-	return a.mender.mend(a.withGrantees(s))
+	return a.mender.fixStatement(a.withGrantees(s))
 }
 
 func (a *archive) onlyOwners(s dumpStatement) string {
-	if readsNames.MatchString(s.bare) {
+	if nameResolutionSettings.MatchString(s.bare) {
 		return s.text
 	}
-	f := a.withGrantees(s).find(ownership)
+	f := a.withGrantees(s).find(ownershipPattern)
 	if f == nil {
 		return ""
 	}
@@ -233,12 +233,12 @@ func (a *archive) onlyOwners(s dumpStatement) string {
 
 // withGrantees renames the roles that a grant or a policy is for.
 func (a *archive) withGrantees(s dumpStatement) dumpStatement {
-	f := s.find(grantees)
+	f := s.find(granteesPattern)
 	if f == nil {
 		return s
 	}
 	s.text = f[1] + listedName.ReplaceAllStringFunc(f[2], func(name string) string {
-		if here := a.renamed(unquote(name)); here != unquote(name) {
+		if here := a.localRoleName(unquote(name)); here != unquote(name) {
 			return identifier(here)
 		}
 		return name
@@ -247,23 +247,23 @@ func (a *archive) withGrantees(s dumpStatement) dumpStatement {
 	return s
 }
 
-// askSettable lists the settings that every user may change, and the prefixes that belong to libraries. Other names
+// userSettingsQuery lists the settings that every user may change, and the prefixes that belong to libraries. Other names
 // with a dot are an application's.
-const askSettable = `SELECT json_build_array(lower(name)) FROM (SELECT name FROM pg_settings WHERE context = 'user'
+const userSettingsQuery = `SELECT json_build_array(lower(name)) FROM (SELECT name FROM pg_settings WHERE context = 'user'
 	UNION SELECT split_part(name, '.', 1) || '.' FROM pg_settings WHERE name LIKE '%.%' UNION SELECT name || '.' FROM pg_available_extensions
 	UNION VALUES ('isonomia.'), ('auto_explain.'), ('plperl.'), ('pltcl.')) s;`
 
-// putProperties gives the database its comment, grants and limit, and the settings that need no rights. Those of roles
+// applyDatabaseProperties gives the database its comment, grants and limit, and the settings that need no rights. Those of roles
 // count in this database alone.
-func (a *archive) putProperties(ctx context.Context) error {
-	known, err := a.names(ctx, askSettable)
+func (a *archive) applyDatabaseProperties(ctx context.Context) error {
+	known, err := a.names(ctx, userSettingsQuery)
 	if err != nil {
 		return err
 	}
 	from := a.mender.of
 	d := description{Owner: a.ownerRole(), Limit: from.Limit, Comment: from.Comment, Grants: []grant{{To: a.ownerRole(), Privilege: "ALL"}}}
 	for _, g := range from.Grants {
-		g.To = a.renamed(g.To)
+		g.To = a.localRoleName(g.To)
 		d.Grants = append(d.Grants, g)
 	}
 	var settings []setting
@@ -282,7 +282,7 @@ func (a *archive) putProperties(ctx context.Context) error {
 		if service, ok := strings.CutPrefix(s.Role, a.source+types.LoginMark); ok {
 			s.Role = types.Login(a.name, service)
 			statements += made(s.Role)
-		} else if s.Role = a.renamed(s.Role); s.Role == a.user {
+		} else if s.Role = a.localRoleName(s.Role); s.Role == a.user {
 			continue
 		}
 		statements += s.alter(s.scope(a.database))

@@ -13,14 +13,14 @@ import (
 	"github.com/isonomia-mesh/isonomia/activate/dbserver"
 )
 
-// maxInventory is how many bytes of lines an inventory keeps. Each large object has a line, so their number grows with the data.
-const maxInventory = 4 << 20
+// maxInventoryBytes is how many bytes of lines an inventory keeps. Each large object has a line, so their number grows with the data.
+const maxInventoryBytes = 4 << 20
 
 // inventory digests the definitions in a dump.
 type inventory struct {
-	lines []string // one for each object and grant; nil beyond maxInventory
-	size  int      // of all such lines
-	sum   uint64   // of their hashes
+	lines []string // one for each object and grant; nil beyond maxInventoryBytes
+	size  int      // total bytes of those lines
+	sum   uint64   // sum of the lines' hashes
 
 	definitions hash.Hash
 	skipping    bool // in the entry of a large object
@@ -47,7 +47,7 @@ func (v *inventory) add(line []byte, start bool) {
 func (v *inventory) list(line []byte) {
 	h := sha256.Sum256(line)
 	v.sum += binary.BigEndian.Uint64(h[:])
-	if v.size += len(line); v.size > maxInventory {
+	if v.size += len(line); v.size > maxInventoryBytes {
 		v.lines = nil
 	} else {
 		v.lines = append(v.lines, string(line))
@@ -56,7 +56,7 @@ func (v *inventory) list(line []byte) {
 
 // setFacts sets the facts `schema` and `version`. A sum gets a version of its own, so that nobody compares it with a digest.
 func (v *inventory) setFacts(facts map[string]string, versions string) {
-	if v.size > maxInventory {
+	if v.size > maxInventoryBytes {
 		facts[dbserver.FactSchema], facts[dbserver.FactVersion] = fmt.Sprintf("%016x", v.sum), versions+"/sum"
 		return
 	}
@@ -64,5 +64,5 @@ func (v *inventory) setFacts(facts map[string]string, versions string) {
 	facts[dbserver.FactSchema], facts[dbserver.FactVersion] = dbserver.Digest(map[string]string{"": strings.Join(v.lines, "\n")}), versions
 }
 
-// schema returns the value of Payload.Schema. Unlike the fact it covers the whole text, which a load may spell differently.
+// schema returns the value of Payload.Schema. Unlike FactSchema it hashes the whole text, which may be spelled differently after a load.
 func (v *inventory) schema() string { return fmt.Sprintf("%.16x", v.definitions.Sum(nil)) }

@@ -66,7 +66,7 @@ func (m *Module) load(ctx context.Context, in activate.Instance, p activate.Payl
 		}
 		return c.replace(ctx, end)
 	}
-	mend := &mender{imported: fromElsewhere(p), omit: p.Omit != nil, salvage: p.Omit != nil && p.Salvage}
+	mend := &dumpFixer{imported: fromElsewhere(p), omit: p.Omit != nil, salvage: p.Omit != nil && p.Salvage}
 	if mend.omit {
 		c.notices = &mend.omitted
 	}
@@ -91,7 +91,7 @@ func blameServer(err error) error {
 	return err
 }
 
-func (m *Module) loadAnew(ctx context.Context, in activate.Instance, c component, p activate.Payload, mend *mender) error {
+func (m *Module) loadAnew(ctx context.Context, in activate.Instance, c component, p activate.Payload, mend *dumpFixer) error {
 	remove, err := c.expandCustom(ctx, p.Dir)
 	if err != nil {
 		return err
@@ -99,7 +99,7 @@ func (m *Module) loadAnew(ctx context.Context, in activate.Instance, c component
 	defer remove()
 	d, err := describe(p)
 	if err == nil {
-		err = suitHeaders(p.Dir, pglocal.Major(d.Server))
+		err = adaptDumpHeaders(p.Dir, pglocal.Major(d.Server))
 	}
 	if err != nil {
 		return err
@@ -116,7 +116,7 @@ func (m *Module) loadAnew(ctx context.Context, in activate.Instance, c component
 		return fmt.Errorf("the archive is from PostgreSQL %.10s, which is newer than this server's version %d", d.Server, roles.major)
 	}
 	mend.of = d
-	if mend.versions, err = c.sameVersions(ctx, d); err != nil {
+	if mend.versions, err = c.installableExtensionVersions(ctx, d); err != nil {
 		return err
 	}
 	_ = c.tidy(ctx, time.Now().Add(time.Second)) // an older replaced state; if it cannot be dropped, there are two
@@ -135,13 +135,13 @@ func (m *Module) loadAnew(ctx context.Context, in activate.Instance, c component
 			}
 		}
 		if fromElsewhere(p) {
-			if err := c.newArchive(name, p.Dir, mend, roles).fill(ctx, roles, d.sections(nil)); err != nil {
+			if err := c.newArchive(name, p.Dir, mend, roles).loadIntoEmptyDatabase(ctx, roles, d.sections(nil)); err != nil {
 				return err
 			}
 			_, err := fingerprint(ctx, c.server, name)
 			return err
 		}
-		if _, err := c.ask(ctx, c.putRoles(d, roles, p.Arrives && d.WholeRoles)); err != nil {
+		if _, err := c.ask(ctx, c.syncRolesSQL(d, roles, p.Arrives && d.WholeRoles)); err != nil {
 			return fmt.Errorf("make roles: %w", err)
 		}
 		if err := c.fill(ctx, name, p.Dir, mend, d.sections(tablespaces)); err != nil {
@@ -184,7 +184,7 @@ func (c component) importCollations(ctx context.Context, name, dir string, d *de
 }
 
 // compare compares a loaded database with its facts, apart from what a faithful load may change.
-func (c component) compare(ctx context.Context, name string, facts map[string]string, m *mender) error {
+func (c component) compare(ctx context.Context, name string, facts map[string]string, m *dumpFixer) error {
 	got, err := fingerprint(ctx, c.server, name)
 	if err != nil {
 		return err
@@ -315,7 +315,7 @@ func (d *description) sections(tablespaces []string) []section {
 }
 
 // fill loads a snapshot into an empty database.
-func (c component) fill(ctx context.Context, name, dir string, m *mender, sections []section) (err error) {
+func (c component) fill(ctx context.Context, name, dir string, m *dumpFixer, sections []section) (err error) {
 	guard, err := c.restrict(ctx)
 	if err != nil {
 		return err
@@ -328,7 +328,7 @@ func (c component) fill(ctx context.Context, name, dir string, m *mender, sectio
 		}
 	}
 	for _, e := range m.of.Extensions {
-		m.last.WriteString(giveExtension(e.Name, e.Owner))
+		m.last.WriteString(setExtensionOwnerSQL(e.Name, e.Owner))
 	}
 	if err = l.close(ctx); err == nil && m.last.Len() > 0 {
 		err = c.administer(ctx, name, "SET synchronous_commit = off;\n"+m.last.String())

@@ -18,7 +18,7 @@ import (
 type loader struct {
 	component
 	database, guard string
-	mender          *mender
+	mender          *dumpFixer
 	secret          string  // of the login; "": there is no login
 	login           *server // nil: not tried yet
 }
@@ -59,7 +59,7 @@ func (l *loader) load(ctx context.Context, path, then string) error {
 		if text := io.NewSectionReader(f, p.from, to-p.from); filepath.Base(path) == rowsFile { // nothing in it needs mending
 			err = run(text)
 		} else {
-			err = rewriting(text, l.mender.mend, run)
+			err = withRewrittenDump(text, l.mender.fixStatement, run)
 		}
 		if tail = ""; err == nil {
 			err = l.mender.again.finish(ctx, l.server, l.database, run)
@@ -81,7 +81,7 @@ const recordedOwner = `(SELECT refobjid FROM pg_shdepend JOIN pg_database d ON d
 // changes pg_class alone, because ALTER TABLE would rewrite their grants. A superuser's tables are never lent.
 func (l *loader) setParentsOwner(p part, owner string) (statements string) {
 	for _, name := range slices.Compact(slices.Clone(p.parents)) {
-		statements += fmt.Sprintf("UPDATE pg_class c SET relowner = %s WHERE oid = to_regclass(%s) AND %s IN (SELECT oid FROM pg_roles WHERE NOT rolsuper);\n", owner, l.mender.text(name), recordedOwner)
+		statements += fmt.Sprintf("UPDATE pg_class c SET relowner = %s WHERE oid = to_regclass(%s) AND %s IN (SELECT oid FROM pg_roles WHERE NOT rolsuper);\n", owner, l.mender.textExpression(name), recordedOwner)
 	}
 	return statements
 }

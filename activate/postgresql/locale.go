@@ -28,7 +28,7 @@ func (d *description) setLocale(in activate.Instance, major int) error {
 	return nil
 }
 
-// newOptions returns those of CREATE DATABASE for an instance that has no data yet.
+// newOptions returns the CREATE DATABASE options for an instance that has no data yet.
 func (s server) newOptions(ctx context.Context, in activate.Instance) (string, error) {
 	if types.Locale.In(in.Settings) == "" {
 		return "", nil
@@ -43,8 +43,7 @@ func (s server) newOptions(ctx context.Context, in activate.Instance) (string, e
 	return d.create(nil, version), err
 }
 
-// chooseLocale leaves an imported dump the locale that it records. That of the settings stands in for none, and for one that
-// the server lacks.
+// chooseLocale keeps the locale that an imported dump records. If the dump has none, or the server lacks it, the service's setting is used.
 func (c component) chooseLocale(ctx context.Context, in activate.Instance, p activate.Payload, d *description, major int) error {
 	recorded := cmp.Or(d.Locale, d.Collate)
 	if recorded == "" {

@@ -8,8 +8,8 @@ import (
 // lexeme matches, from the start of a text, a line comment, something in quotes, the opening of a dollar quote, or a word.
 var lexeme = regexp.MustCompile(`(?s)^(?:--[^\n\r]*|[eE]'(?:[^'\\]|''|\\.)*'|'(?:[^']|'')*'|"(?:[^"]|"")*"|\$(?:[A-Za-z_[:^ascii:]][\w[:^ascii:]]*)?\$|[\w[:^ascii:]][\w$[:^ascii:]]*)`)
 
-// mask returns SQL in upper-case ASCII of the same length, with spaces for comments and with _ between quotes.
-func mask(text string) string {
+// maskQuotesAndComments returns SQL in upper-case ASCII of the same length, with spaces for comments and with _ between quotes.
+func maskQuotesAndComments(text string) string {
 	bare := make([]byte, 0, len(text))
 	for len(bare) < len(text) {
 		rest := text[len(bare):]
@@ -28,7 +28,7 @@ func mask(text string) string {
 			bare = append(bare, strings.Repeat(" ", len(token))...)
 		case len(token) > 1 && (last == "'" || last == `"` || token[0] == '$'):
 			bare = append(bare, last+strings.Repeat("_", len(token)-2)+last...)
-		case last == "'" || last == `"`: // it is never closed
+		case last == "'" || last == `"`: // the quote is never closed
 			return string(bare) + strings.Repeat("?", len(rest))
 		default:
 			for _, c := range []byte(token) {
@@ -69,10 +69,10 @@ func inQuotes(text string, from, to int) (start, end int) {
 	return from + tag, to - tag
 }
 
-// eachStatement replaces the statements of a text. One reaches from the first group of start to the next semicolon.
+// eachStatement calls replace for each statement of text. A statement reaches from the first capture group of start to the next semicolon.
 func eachStatement(text string, start *regexp.Regexp, replace func(text, bare string) string) string {
 	var all []string
-	for bare := range strings.SplitSeq(mask(text), ";") {
+	for bare := range strings.SplitSeq(maskQuotesAndComments(text), ";") {
 		piece := text[:len(bare)]
 		text = text[min(len(bare)+1, len(text)):]
 		if at := start.FindStringSubmatchIndex(bare); at != nil {

@@ -7,20 +7,20 @@ import (
 	"strings"
 )
 
-// mender rewrites those statements of a dump that can fail, or change rows, although the source was in order.
-type mender struct {
+// dumpFixer rewrites the statements of a dump that could fail or change rows during a load, although the source database was intact.
+type dumpFixer struct {
 	of       *description
-	versions map[string]string // of the extensions that this server has in the source's version
-	imported bool              // the administrator runs none of its text
+	versions map[string]string // versions of the extensions that this server has in the same version as the source
+	imported bool              // the dump is untrusted, so the administrator runs none of its SQL
 	// omit and salvage say what the load may go without, as in activate.Payload.
 	omit, salvage bool
 
-	encoding string // of the dump
-	owner    string // of the current entry
+	encoding string // the dump's client encoding
+	owner    string // owner of the current dump entry
 	// lenient says that an extension's objects may differ from the source's, so grants on missing ones are skipped.
 	lenient bool
-	last    strings.Builder // for the administrator, after all else
-	again   secondTry
+	last    strings.Builder // statements that the administrator runs at the very end
+	again   partitionKeyRetry
 	omitted omissions
 }
 
@@ -29,12 +29,12 @@ var (
 	createExtension = regexp.MustCompile(`^(CREATE EXTENSION IF NOT EXISTS (\S+) WITH SCHEMA (\S+));\s*$`)
 	grantOnMember   = regexp.MustCompile(`^(GRANT|REVOKE) [^;]* ON (FUNCTION|PROCEDURE|TABLE|SEQUENCE) [^;]*;\s*$`)
 	foreignKey      = regexp.MustCompile(`^(ALTER TABLE ONLY (\S+\.\S+)\n    ADD CONSTRAINT (\S+) FOREIGN KEY [^;]*);\n$`)
-	unchecked       = regexp.MustCompile(` NOT (VALID|ENFORCED)\b`)
+	notValidPattern = regexp.MustCompile(` NOT (VALID|ENFORCED)\b`)
 	eventTrigger    = regexp.MustCompile(`^(CREATE|ALTER|COMMENT ON) EVENT TRIGGER `)
 	superuserOwns   = regexp.MustCompile(`^ALTER (?:EVENT TRIGGER|FOREIGN DATA WRAPPER|PUBLICATION|SUBSCRIPTION) \S+ OWNER TO (\S+);\n$`)
 )
 
-func (m *mender) mend(s dumpStatement) string {
+func (m *dumpFixer) fixStatement(s dumpStatement) string {
 	if s.bare == "" {
 		return s.text
 	}
@@ -50,31 +50,31 @@ func (m *mender) mend(s dumpStatement) string {
 		}
 		m.lenient = true
 	}
-	if f := s.find(foreignKey); f != nil && !unchecked.MatchString(s.bare) {
-		fmt.Fprintf(&m.last, markValid, "to_regclass("+m.text(f[2])+")", m.text(f[3]))
-		return m.salvaged(s, f[1]+" NOT VALID;\n")
+	if f := s.find(foreignKey); f != nil && !notValidPattern.MatchString(s.bare) {
+		fmt.Fprintf(&m.last, markValidSQL, "to_regclass("+m.textExpression(f[2])+")", m.textExpression(f[3]))
+		return m.optionalInSalvage(s, f[1]+" NOT VALID;\n")
 	}
 	if text, ok := m.mendPartitionedKey(s); ok {
 		return text
 	}
 	switch {
 	case m.lenient && grantOnMember.MatchString(s.bare):
-		return unless("undefined_function OR undefined_table OR undefined_column OR insufficient_privilege", "EXECUTE "+m.text(s.text))
-	case refreshes.MatchString(s.bare):
+		return ignoringErrorsSQL("undefined_function OR undefined_table OR undefined_column OR insufficient_privilege", "EXECUTE "+m.textExpression(s.text))
+	case refreshViewPattern.MatchString(s.bare):
 		return m.refresh(s)
-	case m.imported, constraining.MatchString(s.bare):
-		return m.salvaged(s, s.text)
+	case m.imported, indexOrConstraintPattern.MatchString(s.bare):
+		return m.optionalInSalvage(s, s.text)
 	}
-	return m.administrative(s)
+	return m.fixSuperuserStatement(s)
 }
 
-// markValid gives a foreign key the source's flag. Rows that were written with triggers off may violate it there, too.
-const markValid = `WITH RECURSIVE k (id) AS (SELECT oid FROM pg_constraint WHERE conrelid IN (%s) AND conname = (parse_ident(%s))[1] AND contype = 'f'
+// markValidSQL marks a foreign key as valid, as in the source. Rows written with triggers disabled may violate the key in the source too.
+const markValidSQL = `WITH RECURSIVE k (id) AS (SELECT oid FROM pg_constraint WHERE conrelid IN (%s) AND conname = (parse_ident(%s))[1] AND contype = 'f'
 	UNION SELECT oid FROM pg_constraint JOIN k ON conparentid = id) UPDATE pg_constraint SET convalidated = true WHERE oid = ANY (ARRAY(TABLE k));
 `
 
-// administrative mends statements about the objects that only superusers make.
-func (m *mender) administrative(s dumpStatement) string {
+// fixSuperuserStatement rewrites statements about objects that only superusers can create.
+func (m *dumpFixer) fixSuperuserStatement(s dumpStatement) string {
 	owned, late := s.find(superuserOwns), eventTrigger.MatchString(s.bare)
 	if owned == nil && !late {
 		return s.text
@@ -83,7 +83,7 @@ func (m *mender) administrative(s dumpStatement) string {
 	if owned != nil {
 		text = m.whileSuperuser(unquote(owned[1]), s)
 	}
-	if late { // else the rest of the load would fire it
+	if late { // create the event trigger last, or the rest of the load would fire it
 		m.last.WriteString(text)
 		return ""
 	}
@@ -91,11 +91,11 @@ func (m *mender) administrative(s dumpStatement) string {
 }
 
 // refresh computes a materialized view as in a session of the source: with its policies and its own settings.
-func (m *mender) refresh(s dumpStatement) string {
+func (m *dumpFixer) refresh(s dumpStatement) string {
 	text := "SET row_security = on;\n"
 	for _, set := range m.of.Settings {
 		if set.Role == "" && (strings.Contains(set.Name, ".") || set.Name == "TimeZone") {
-			text += unless("insufficient_privilege", fmt.Sprintf("PERFORM pg_catalog.set_config(%s, %s, false)", encoded(set.Name, "UTF8"), encoded(set.Value, "UTF8")))
+			text += ignoringErrorsSQL("insufficient_privilege", fmt.Sprintf("PERFORM pg_catalog.set_config(%s, %s, false)", encodingSafeLiteral(set.Name, "UTF8"), encodingSafeLiteral(set.Value, "UTF8")))
 		}
 	}
 	compute := s.text
@@ -103,34 +103,36 @@ func (m *mender) refresh(s dumpStatement) string {
 		compute = m.whileSuperuser(m.owner, s)
 	}
 	if m.omit {
-		compute = m.optional("the rows of materialized view "+s.find(refreshes)[1], compute)
+		compute = m.optional("the rows of materialized view "+s.find(refreshViewPattern)[1], compute)
 	}
 	return text + compute
 }
 
 // execute returns a statement of the dump for a session of any encoding.
-func (m *mender) execute(text string) string {
-	return "DO $$ BEGIN EXECUTE " + m.text(text) + "; END $$;\n"
+func (m *dumpFixer) execute(text string) string {
+	return "DO $$ BEGIN EXECUTE " + m.textExpression(text) + "; END $$;\n"
 }
 
 // whileSuperuser runs a statement that needs a role to be a superuser. No other session sees it as one.
-func (m *mender) whileSuperuser(role string, s dumpStatement) string {
+func (m *dumpFixer) whileSuperuser(role string, s dumpStatement) string {
 	return fmt.Sprintf(`DO $$ DECLARE who text := %s; lent bool := NOT rolsuper FROM pg_catalog.pg_roles WHERE rolname = who; BEGIN
 	IF lent THEN EXECUTE pg_catalog.format('ALTER ROLE %%I SUPERUSER', who); END IF;
 	EXECUTE %s;
 	IF lent THEN EXECUTE pg_catalog.format('ALTER ROLE %%I NOSUPERUSER', who); END IF; END $$;
-`, m.text(role), m.text(s.text))
+`, m.textExpression(role), m.textExpression(s.text))
 }
 
-// unless returns a statement that runs one of PL/pgSQL, and ignores the errors of these conditions.
-func unless(conditions, action string) string {
+// ignoringErrorsSQL returns a DO block that runs a PL/pgSQL statement, and ignores the given error conditions.
+func ignoringErrorsSQL(conditions, action string) string {
 	return fmt.Sprintf("DO $$ BEGIN %s; EXCEPTION WHEN %s THEN NULL; END $$;\n", action, conditions)
 }
 
-// text returns an expression for a piece of the dump.
-func (m *mender) text(s string) string { return encoded(s, cmp.Or(m.encoding, "UTF8")) }
+// textExpression returns an expression for a piece of the dump.
+func (m *dumpFixer) textExpression(s string) string {
+	return encodingSafeLiteral(s, cmp.Or(m.encoding, "UTF8"))
+}
 
-// encoded returns an expression for a text that means the same in a session of any encoding, and inside any quotes.
-func encoded(s, encoding string) string {
+// encodingSafeLiteral returns an expression for a text that means the same in a session of any encoding, and inside any quotes.
+func encodingSafeLiteral(s, encoding string) string {
 	return fmt.Sprintf("pg_catalog.convert_from(pg_catalog.decode('%x', 'hex'), pg_catalog.encode(pg_catalog.decode('%x', 'hex'), 'escape'))", s, encoding)
 }

@@ -19,7 +19,7 @@ func (m *Module) migrate(ctx context.Context, in activate.Instance, c component)
 	name := c.state()
 	return c.admit(ctx, name, func() error {
 		files := c.packageRunner(in)
-		if err := files.rejoin(ctx, name); err != nil {
+		if err := files.restoreOwnerMemberships(ctx, name); err != nil {
 			return err
 		}
 		return registry.RunMigrations(ctx, in, migration.PostgreSQL, migrated{files, name})

@@ -11,29 +11,29 @@ import (
 // a foreign server is away, or a damaged index has let duplicates in. See activate.Payload.Omit.
 
 var (
-	refreshes = regexp.MustCompile(`^REFRESH MATERIALIZED VIEW ([^;]+);`)
-	// constraining matches the beginning of indexes, constraints, and the statements that need one.
-	constraining = regexp.MustCompile(`^((CREATE (UNIQUE )?|ALTER )INDEX \S+|COMMENT ON (INDEX|CONSTRAINT) \S+|` +
+	refreshViewPattern = regexp.MustCompile(`^REFRESH MATERIALIZED VIEW ([^;]+);`)
+	// indexOrConstraintPattern matches the beginning of indexes, constraints, and the statements that need one.
+	indexOrConstraintPattern = regexp.MustCompile(`^((CREATE (UNIQUE )?|ALTER )INDEX \S+|COMMENT ON (INDEX|CONSTRAINT) \S+|` +
 		`ALTER (TABLE|MATERIALIZED VIEW) (ONLY )?\S+\s+(ADD CONSTRAINT|CLUSTER ON|REPLICA IDENTITY USING INDEX) [^\s;]+)`)
 )
 
 const (
-	omissionMark = "isonomia omits "
-	maxOmissions = 100
-	maxOmission  = 500 // bytes
+	omissionMark     = "isonomia omits "
+	maxOmissions     = 100
+	maxOmissionBytes = 500
 )
 
-// optional returns a statement that runs others, and only reports their failure, unless that is the machine's.
-func (m *mender) optional(what, statements string) string {
+// optional returns a DO block that runs statements and only reports their failure, unless the machine caused it (such as a full disk).
+func (m *dumpFixer) optional(what, statements string) string {
 	return fmt.Sprintf(`DO $$ BEGIN EXECUTE %s; EXCEPTION WHEN insufficient_resources OR operator_intervention OR transaction_rollback OR io_error THEN RAISE;
 	WHEN OTHERS THEN RAISE INFO '%s%% (%%)', %s, SQLERRM; END $$;
-`, m.text(statements), omissionMark, m.text(strings.Join(strings.Fields(what), " ")))
+`, m.textExpression(statements), omissionMark, m.textExpression(strings.Join(strings.Fields(what), " ")))
 }
 
-// salvaged returns text, which stands for s, in a form that a salvage may go without.
-func (m *mender) salvaged(s dumpStatement, text string) string {
+// optionalInSalvage returns text, the replacement for s. In a salvage, an index or constraint is wrapped so that it may fail.
+func (m *dumpFixer) optionalInSalvage(s dumpStatement, text string) string {
 	if m.salvage {
-		if f := s.find(constraining); f != nil {
+		if f := s.find(indexOrConstraintPattern); f != nil {
 			return m.optional(f[0], text)
 		}
 	}
@@ -48,7 +48,7 @@ type omissions struct {
 
 func (o *omissions) Write(b []byte) (int, error) {
 	for piece := range bytes.Lines(b) {
-		o.line = append(o.line, piece[:min(len(piece), maxOmission-len(o.line))]...)
+		o.line = append(o.line, piece[:min(len(piece), maxOmissionBytes-len(o.line))]...)
 		if piece[len(piece)-1] != '\n' {
 			break
 		}

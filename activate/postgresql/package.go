@@ -21,7 +21,7 @@ var packageFunctions string
 // packageRunner runs the SQL files of a package.
 type packageRunner struct {
 	component
-	key delegate // "": they run as the administrator
+	key delegate // if empty, the files run as the administrator
 }
 
 func (c component) packageRunner(in activate.Instance) packageRunner {
@@ -31,7 +31,7 @@ func (c component) packageRunner(in activate.Instance) packageRunner {
 	return packageRunner{c, delegate(rand.Text())}
 }
 
-// privileged returns the module's own statements in a form that has the administrator's rights in the session of a file.
+// privileged wraps the module's own statements so that they have the administrator's rights in the session that runs a package's file.
 func (p packageRunner) privileged(statements string) string {
 	if p.key == "" {
 		return statements
@@ -60,9 +60,9 @@ func (p packageRunner) runFile(ctx context.Context, database string, text io.Rea
 	return err
 }
 
-// rejoin makes the owner a member of the database's other owners again, whose tables its views and routines may use. A
+// restoreOwnerMemberships makes the owner a member of the database's other owners again, whose tables its views and routines may use. A
 // load leaves out the roles that other databases share.
-func (p packageRunner) rejoin(ctx context.Context, database string) error {
+func (p packageRunner) restoreOwnerMemberships(ctx context.Context, database string) error {
 	if p.key == "" {
 		return nil
 	}
@@ -95,7 +95,7 @@ SELECT %[6]s;
 
 const fromPackageFunctions = `FROM pg_proc WHERE proname LIKE 'isonomia\_package\_%' AND pronamespace = 'pg_catalog'::regnamespace`
 
-// revoke returns statements that end what only a running file needs. The package's event triggers do not see them.
+// revoke returns statements that remove the rights which are needed only while a file runs. They do not fire the package's event triggers.
 func (p packageRunner) revoke() string {
 	owner := p.ownerRole()
 	return fmt.Sprintf(`SET session_replication_role = replica; SET synchronous_commit = off; SET client_min_messages = error;

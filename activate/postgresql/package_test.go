@@ -152,7 +152,7 @@ func FuzzDelegate(f *testing.F) {
 	f.Add(rolesSQL[strings.Index(rolesSQL, "--"):])
 	f.Add("DO $a$ EXECUTE $$$$ E'' '")
 	f.Fuzz(func(t *testing.T, query string) {
-		bare := mask(query)
+		bare := maskQuotesAndComments(query)
 		if len(bare) != len(query) {
 			t.Fatalf("%q is masked as %q", query, bare)
 		}

@@ -17,37 +17,37 @@ var (
 	constraintComment = regexp.MustCompile(`^COMMENT ON CONSTRAINT `)
 )
 
-// secondTry has the statements of the last two steps.
-type secondTry struct{ flags, keys strings.Builder }
+// partitionKeyRetry holds the statements that mark the partitions' foreign keys as valid, and then add the parent table's keys again.
+type partitionKeyRetry struct{ flags, keys strings.Builder }
 
-// Any failure but a violation comes again at the second try.
-const firstTry = `DO $$ DECLARE part pg_catalog.regclass; BEGIN BEGIN EXECUTE %s; EXCEPTION WHEN foreign_key_violation THEN
+// addPartitionedKeySQL tries to add a foreign key, and on a violation adds it to each partition as NOT VALID. Other errors recur in the retry.
+const addPartitionedKeySQL = `DO $$ DECLARE part pg_catalog.regclass; BEGIN BEGIN EXECUTE %s; EXCEPTION WHEN foreign_key_violation THEN
 	FOR part IN SELECT relid FROM pg_catalog.pg_partition_tree(pg_catalog.to_regclass(%s)) WHERE isleaf LOOP
 		EXECUTE pg_catalog.format('ALTER TABLE %%s %%s NOT VALID', part, %s);
 	END LOOP; END; EXCEPTION WHEN OTHERS THEN NULL; END $$;
 `
 
-// mendPartitionedKey returns what takes the place of such a key, or of a comment that may be on one.
-func (m *mender) mendPartitionedKey(s dumpStatement) (text string, mended bool) {
+// mendPartitionedKey returns the replacement for a foreign key on a partitioned table, or for a comment that may refer to one.
+func (m *dumpFixer) mendPartitionedKey(s dumpStatement) (text string, mended bool) {
 	if m.again.keys.Len() > 0 && constraintComment.MatchString(s.bare) {
-		m.again.keys.WriteString(m.salvaged(s, m.execute(s.text)))
+		m.again.keys.WriteString(m.optionalInSalvage(s, m.execute(s.text)))
 		return "", true
 	}
 	f := s.find(partitionedKey)
-	if f == nil || unchecked.MatchString(s.bare) {
+	if f == nil || notValidPattern.MatchString(s.bare) {
 		return "", false
 	}
-	fmt.Fprintf(&m.again.flags, markValid, "SELECT relid FROM pg_partition_tree(to_regclass("+m.text(f[1])+"))", m.text(f[3]))
-	m.again.keys.WriteString(m.salvaged(s, unless("duplicate_object", "EXECUTE "+m.text(s.text))))
-	return fmt.Sprintf(firstTry, m.text(s.text), m.text(f[1]), m.text(f[2])), true
+	fmt.Fprintf(&m.again.flags, markValidSQL, "SELECT relid FROM pg_partition_tree(to_regclass("+m.textExpression(f[1])+"))", m.textExpression(f[3]))
+	m.again.keys.WriteString(m.optionalInSalvage(s, ignoringErrorsSQL("duplicate_object", "EXECUTE "+m.textExpression(s.text))))
+	return fmt.Sprintf(addPartitionedKeySQL, m.textExpression(s.text), m.textExpression(f[1]), m.textExpression(f[2])), true
 }
 
-// finish takes the last two steps. asOwner runs statements as those of the first step were run.
-func (t *secondTry) finish(ctx context.Context, admin server, database string, asOwner func(io.Reader) error) error {
+// finish marks the partitions' keys as valid, and adds the parent keys again. asOwner runs statements as the role that loaded the dump.
+func (t *partitionKeyRetry) finish(ctx context.Context, admin server, database string, asOwner func(io.Reader) error) error {
 	if t.keys.Len() == 0 {
 		return nil
 	}
-	defer func() { *t = secondTry{} }()
+	defer func() { *t = partitionKeyRetry{} }()
 	if err := admin.administer(ctx, database, t.flags.String()); err != nil {
 		return err
 	}

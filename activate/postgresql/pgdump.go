@@ -21,10 +21,10 @@ import (
 	"github.com/isonomia-mesh/isonomia/model/types"
 )
 
-// A raw dump is one that somebody has made with pg_dump. It has no description, so that is read from its statements.
+// A raw dump is one that a user has made with pg_dump. It has no description file, so the description is read from its statements.
 
-// maxNamed bounds the roles, and the settings, that a raw dump may name.
-const maxNamed = 1000
+// maxRolesAndSettings bounds the roles, and the settings, that a raw dump may name.
+const maxRolesAndSettings = 1000
 
 // expandCustom turns a payload's dump in the custom format, if it has one, into a plain one. The caller then calls remove.
 func (s server) expandCustom(ctx context.Context, dir string) (remove func(), err error) {
@@ -51,7 +51,7 @@ func (s server) expandCustom(ctx context.Context, dir string) (remove func(), er
 	return remove, err
 }
 
-// expandWith runs pg_restore without rights, a network or a server: it parses a file from elsewhere.
+// expandWith runs pg_restore without privileges, network or server, because it parses an untrusted file.
 func expandWith(ctx context.Context, dirs []string, custom *os.File, path string) error {
 	if _, err := custom.Seek(0, io.SeekStart); err != nil {
 		return err
@@ -86,19 +86,19 @@ func (d *description) readRaw(path string) error {
 	}
 	d.raw, d.Grants = true, []grant{{Privilege: "CONNECT"}, {Privilege: "TEMPORARY"}}
 	err = rewrite(io.Discard, f, func(s dumpStatement) string {
-		if s.bare != "" && len(d.Roles)+len(d.Settings) <= maxNamed {
-			d.note(s)
+		if s.bare != "" && len(d.Roles)+len(d.Settings) <= maxRolesAndSettings {
+			d.recordStatement(s)
 		}
 		return ""
 	})
-	if err == nil && len(d.Roles)+len(d.Settings) > maxNamed {
-		err = fmt.Errorf("the dump refers to more than %d roles and settings: dump the database with --no-privileges", maxNamed)
+	if err == nil && len(d.Roles)+len(d.Settings) > maxRolesAndSettings {
+		err = fmt.Errorf("the dump refers to more than %d roles and settings: dump the database with --no-privileges", maxRolesAndSettings)
 	}
 	return err
 }
 
-// note adds what one statement of a raw dump says of its database, or of the roles that must exist.
-func (d *description) note(s dumpStatement) {
+// recordStatement adds what one statement of a raw dump says of its database, or of the roles that must exist.
+func (d *description) recordStatement(s dumpStatement) {
 	d.rowSecurity = d.rowSecurity || securesRows.MatchString(s.bare)
 	if f := s.find(createDatabase); f != nil {
 		d.noteOptions(f[1])
@@ -109,10 +109,10 @@ func (d *description) note(s dumpStatement) {
 				values[i] = identifier(values[i])
 			}
 		}
-		d.Settings = append(d.Settings, setting{Name: plainName(name), Value: plainName(strings.Join(values, ", "))})
-	} else if f := s.find(grantees); f != nil && !aboutDatabase.MatchString(s.bare) {
+		d.Settings = append(d.Settings, setting{Name: sanitizeName(name), Value: sanitizeName(strings.Join(values, ", "))})
+	} else if f := s.find(granteesPattern); f != nil && !aboutDatabase.MatchString(s.bare) {
 		for _, written := range listedName.FindAllString(f[2], -1) {
-			if name := plainName(unquote(written)); written != "PUBLIC" && d.role(name).Name == "" && len(d.Roles) <= maxNamed {
+			if name := sanitizeName(unquote(written)); written != "PUBLIC" && d.role(name).Name == "" && len(d.Roles) <= maxRolesAndSettings {
 				d.Roles = append(d.Roles, role{Name: name, Stub: true})
 			}
 		}
@@ -121,8 +121,8 @@ func (d *description) note(s dumpStatement) {
 
 func (d *description) noteOptions(text string) {
 	option := map[string]string{}
-	for _, found := range databaseOption.FindAllStringSubmatch(text, maxNamed) {
-		option[found[1]] = plainName(unquoteValue(found[2]))
+	for _, found := range databaseOption.FindAllStringSubmatch(text, maxRolesAndSettings) {
+		option[found[1]] = sanitizeName(unquoteValue(found[2]))
 	}
 	d.Encoding, d.Collate, d.CType = option["ENCODING"], cmp.Or(option["LC_COLLATE"], option["LOCALE"]), cmp.Or(option["LC_CTYPE"], option["LOCALE"])
 	d.Provider = cmp.Or(map[string]string{"icu": "i", "builtin": "b"}[option["LOCALE_PROVIDER"]], "c")
@@ -140,34 +140,34 @@ var (
 	// aboutDatabase matches what a raw dump says of the database under its former name, and of its tablespaces.
 	aboutDatabase = regexp.MustCompile(`^((CREATE|ALTER|DROP|(GRANT|REVOKE|COMMENT|SECURITY LABEL)[^;]* ON|ALTER ROLE \S+ IN) DATABASE |` +
 		`UPDATE pg_catalog\.pg_database |\\(connect|encoding) |SET default_tablespace )`)
-	// cleans matches what --clean puts before the first object.
-	cleans = regexp.MustCompile(`^(DROP |ALTER [^;]* DROP |CREATE OR REPLACE VIEW |SELECT pg_catalog\.lo_unlink\()`)
+	// cleanStatementPattern matches what --clean puts before the first object.
+	cleanStatementPattern = regexp.MustCompile(`^(DROP |ALTER [^;]* DROP |CREATE OR REPLACE VIEW |SELECT pg_catalog\.lo_unlink\()`)
 )
 
-// needless reports whether a statement of a raw dump has no place in an empty database of another name.
-func (a *archive) needless(s dumpStatement) bool {
-	if aboutDatabase.MatchString(s.bare) || !a.begun && cleans.MatchString(s.bare) {
+// shouldSkip reports whether a statement of a raw dump has no place in an empty database of another name.
+func (a *archive) shouldSkip(s dumpStatement) bool {
+	if aboutDatabase.MatchString(s.bare) || !a.begun && cleanStatementPattern.MatchString(s.bare) {
 		return true
 	}
 	a.begun = a.begun || strings.HasPrefix(s.bare, "CREATE ")
 	return false
 }
 
-// heir returns the role that gets the objects of a raw dump. That is the services', which could not migrate them otherwise. But
-// policies do not bind the owner of a table.
-func (a *archive) heir() string {
+// rawDumpOwner returns the role that gets the objects of a raw dump. That is the services' role, so that they can run migrations, unless the dump
+// uses row security: policies do not apply to a table's owner.
+func (a *archive) rawDumpOwner() string {
 	if a.mender.of.rowSecurity {
 		return a.ownerRole()
 	}
 	return types.UsersRole(a.name)
 }
 
-// handOver returns statements that give the heir all that the load has made. A sequence follows the table of its column.
-func (a *archive) handOver() string {
+// transferOwnershipSQL returns statements that give all loaded objects to rawDumpOwner. A sequence follows the table of its column.
+func (a *archive) transferOwnershipSQL() string {
 	return fmt.Sprintf(`SET synchronous_commit = off;
 SELECT format('ALTER %%s %%s OWNER TO %%I', replace(i.type, 'statistics object', 'statistics'), i.identity, %[1]s) FROM pg_shdepend s, pg_identify_object(classid, objid, 0) i
 	WHERE dbid = (SELECT oid FROM pg_database WHERE datname = current_database()) AND deptype = 'o' AND pg_get_userbyid(refobjid) = %[2]s AND %[1]s <> %[2]s
 	AND i.type NOT IN ('extension', 'default acl', 'publication') AND coalesce(i.schema, i.identity) <> 'isonomia'
 	AND NOT EXISTS (SELECT FROM pg_depend d WHERE (d.classid, d.objid, d.objsubid) = (s.classid, s.objid, 0) AND (d.deptype IN ('e', 'i') OR d.deptype = 'a' AND i.type = 'sequence')) \gexec
-`, literal(a.heir()), literal(a.ownerRole()))
+`, literal(a.rawDumpOwner()), literal(a.ownerRole()))
 }

@@ -110,7 +110,7 @@ func FuzzRawDump(f *testing.F) {
 		d, a := &description{raw: true}, plainArchive()
 		a.mender.of = d
 		err := rewrite(io.Discard, strings.NewReader(dump), func(s dumpStatement) string {
-			d.note(s)
+			d.recordStatement(s)
 			return a.withoutOwners(s) + a.onlyOwners(s)
 		})
 		said := d.create(nil, providersSince) + d.apply("db")

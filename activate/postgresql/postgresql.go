@@ -85,7 +85,7 @@ func (m *Module) Prepare(ctx context.Context, in activate.Instance) error {
 func (m *Module) Observe(ctx context.Context) ([]activate.Running, error) {
 	return m.Running(func(e registry.Entry) (bool, error) {
 		if e.CarrierSockets != "" {
-			is, err := statusOf(ctx, e.Instance())
+			is, err := queryCarriedStatus(ctx, e.Instance())
 			return is.open || pglocal.IsBusy(err), ctx.Err()
 		}
 		s := serverOf(e.Settings)

@@ -25,12 +25,12 @@ type dumper struct {
 	major, client int    // the major versions of the server and of pg_dump
 }
 
-const askRelease = `SELECT json_build_array(n / 10000 || '.' || n % 10000) FROM CAST(current_setting('server_version_num') AS int) n;`
+const versionQuery = `SELECT json_build_array(n / 10000 || '.' || n % 10000) FROM CAST(current_setting('server_version_num') AS int) n;`
 
 // dumper chooses the pg_dump of the server's major version, or else the nearest newer one. pg_dump refuses newer servers,
 // and writes SQL for its own version.
 func (s server) dumper(ctx context.Context) (dumper, error) {
-	release, err := s.names(ctx, askRelease)
+	release, err := s.names(ctx, versionQuery)
 	if err != nil {
 		return dumper{}, err
 	}
@@ -46,7 +46,7 @@ func (s server) dumper(ctx context.Context) (dumper, error) {
 		candidate.dirs = append([]string{dir}, slices.DeleteFunc(slices.Clone(s.dirs), func(d string) bool { return d == dir })...)
 		said, err := runner.Output(ctx, candidate.command("postgres", "pg_dump", "--version"))
 		switch client := pglocal.Major(said); {
-		case err != nil && dir == s.dirs[0]: // the model names it
+		case err != nil && dir == s.dirs[0]: // the model names this directory, so the error counts
 			return dumper{}, err
 		case err != nil:
 			others = errors.Join(others, err)
@@ -60,23 +60,23 @@ func (s server) dumper(ctx context.Context) (dumper, error) {
 		}
 	}
 	if best.client == 0 {
-		return dumper{}, errors.Join(best.lacking(), others)
+		return dumper{}, errors.Join(best.missingPgDumpError(), others)
 	}
-	if best.major >= 14 { // a query ends with its client
+	if best.major >= 14 { // the server then cancels a query when its client dies
 		best.options += " -c client_connection_check_interval=1s"
 	}
 	best.version = best.major
 	return best, nil
 }
 
-func (d dumper) lacking() error {
+func (d dumper) missingPgDumpError() error {
 	return fmt.Errorf("this node lacks pg_dump of PostgreSQL %d, the server's version: install it, or specify its directory in the setting %s", d.major, types.PostgreSQLPrograms)
 }
 
-// versions is the fact `version`.
+// versions returns the value of dbserver.FactVersion: the major versions of the server and of pg_dump.
 func (d dumper) versions() string { return fmt.Sprintf("%d/%d", d.major, d.client) }
 
-// newSyntax is what pg_dump writes from a version on, also for the objects of older servers, which cannot read it.
+// newSyntax matches, by version, SQL that pg_dump writes from that version on even for older servers, which cannot load it.
 var newSyntax = map[int]*regexp.Regexp{
 	16: regexp.MustCompile(`(?m)^CREATE SUBSCRIPTION .*run_as_owner`),
 	18: regexp.MustCompile(`(?m)^(    |ALTER TABLE .* ADD )NOT NULL \S`),
@@ -97,7 +97,7 @@ func (d dumper) checkSyntax(path string) error {
 		for since, syntax := range newSyntax {
 			if d.major < since && syntax.Match(e.bare) {
 				name, _, _ := strings.Cut(strings.TrimPrefix(string(e.text), "-- Name: "), "; Type: ")
-				tooNew = fmt.Errorf("the snapshot could not be restored later, because %s %q is dumped by pg_dump %d in a syntax that is too new for the server; %w", strings.ToLower(e.kind), name, d.client, d.lacking())
+				tooNew = fmt.Errorf("the snapshot could not be restored later, because %s %q is dumped by pg_dump %d in a syntax that is too new for the server; %w", strings.ToLower(e.kind), name, d.client, d.missingPgDumpError())
 			}
 		}
 	})
@@ -105,26 +105,26 @@ func (d dumper) checkSyntax(path string) error {
 }
 
 const (
-	timeoutLine  = "\nSET transaction_timeout = 0;\n" // in the header of each dump from timeoutSince on
-	timeoutSince = 17
-	commentedOut = "\n-- " // overwrites the start of that line
-	maxHeader    = 512     // bytes up to that line's end
+	timeoutLine               = "\nSET transaction_timeout = 0;\n" // in the header of each dump from transactionTimeoutVersion on
+	transactionTimeoutVersion = 17
+	commentedOut              = "\n-- " // overwrites the start of that line
+	maxHeader                 = 512     // bytes up to that line's end
 )
 
-// suitHeaders turns the setting that a payload's own server does not know into a comment. major is 0 if it is unknown.
-func suitHeaders(dir string, major int) error {
-	if major >= timeoutSince {
+// adaptDumpHeaders comments out transaction_timeout in a dump if the payload's server does not know it. major is 0 if unknown.
+func adaptDumpHeaders(dir string, major int) error {
+	if major >= transactionTimeoutVersion {
 		return nil
 	}
 	for _, file := range []string{beforeFile, rowsFile, afterFile, plainFile} {
-		if err := suitHeader(filepath.Join(dir, file)); err != nil && !errors.Is(err, fs.ErrNotExist) {
+		if err := adaptDumpHeader(filepath.Join(dir, file)); err != nil && !errors.Is(err, fs.ErrNotExist) {
 			return err
 		}
 	}
 	return nil
 }
 
-func suitHeader(path string) error {
+func adaptDumpHeader(path string) error {
 	r, err := os.Open(path)
 	if err != nil {
 		return err

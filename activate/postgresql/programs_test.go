@@ -32,7 +32,7 @@ func otherClients(t *testing.T, c *cluster) {
 	}
 	s.dirs = append(s.dirs, c.bin)
 	into := t.TempDir()
-	p, err := dump(t.Context(), s, "clients", into, activate.FilesIn(into), lockPatience)
+	p, err := dump(t.Context(), s, "clients", into, activate.FilesIn(into), dumpLockTimeout)
 	succeed(t, err)
 	for _, file := range []string{beforeFile, rowsFile, afterFile} {
 		b, err := os.ReadFile(filepath.Join(p.Dir, file))

@@ -69,7 +69,7 @@ SELECT json_build_array('setting', coalesce(rolname, ''), split_part(c, '=', 1),
 	WHERE setdatabase = (SELECT oid FROM pg_database WHERE datname = current_database()) AND c NOT LIKE 'isonomia.%' ORDER BY rolname NULLS FIRST, n;
 SELECT DISTINCT json_build_array('grant', coalesce(rolname, ''), privilege_type, is_grantable)::text FROM pg_database, aclexplode(coalesce(datacl, acldefault('d', datdba)))
 	LEFT JOIN pg_roles r ON r.oid = grantee WHERE datname = current_database() ORDER BY 1;
-` + askRoles + `SELECT json_build_array('extension', extname, extversion, pg_get_userbyid(extowner)) FROM pg_extension WHERE extname <> 'plpgsql' ORDER BY extname;
+` + rolesQuery + `SELECT json_build_array('extension', extname, extversion, pg_get_userbyid(extowner)) FROM pg_extension WHERE extname <> 'plpgsql' ORDER BY extname;
 SELECT json_build_array('left', what) FROM (SELECT format('replication slot "%s"', slot_name) FROM pg_replication_slots WHERE database = current_database() AND NOT temporary
 	UNION SELECT 'prepared transactions' FROM pg_prepared_xacts WHERE database = current_database()
 	UNION SELECT format('the progress of subscription "%s" (it is restored disabled)', subname) FROM pg_subscription JOIN pg_database d ON d.oid = subdbid
@@ -118,7 +118,7 @@ func (d *description) addRole(row dbserver.Row) error {
 func (d *description) leftOut() []string {
 	left := slices.Clone(d.left)
 	for _, r := range d.Roles {
-		if rights := d.withheld(r); len(rights) > 0 && r.Name != d.administrator {
+		if rights := d.rightsNotRestored(r); len(rights) > 0 && r.Name != d.administrator {
 			left = append(left, fmt.Sprintf("%s for role %q (rights over the whole server)", strings.Join(rights, " and "), r.Name))
 		}
 	}

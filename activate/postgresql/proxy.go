@@ -20,17 +20,17 @@ import (
 	"github.com/isonomia-mesh/isonomia/internal/pgserver/pglocal"
 )
 
-// No right stops `\connect other postgres` on a server that trusts local clients. So the psql of a package gets a socket
-// that leads to the server once. That is also where its statements pass one by one, after \gexec and variables.
+// No privilege can prevent `\connect other postgres` on a server that trusts local clients. So a package's psql connects through a proxy that allows
+// one connection. The proxy also sees each statement, after \gexec and variables are expanded.
 //
-// After the first, a message is a byte for its kind, four for its length including these, and the body.
+// Every protocol message after the first has one byte for its kind, four for its length including these, and the body.
 const (
 	queryMessage          = 'Q'
 	errorMessage          = 'E'
 	authenticationMessage = 'R'
 
-	lengthBytes = 4
-	maxEdited   = 1 << 20 // longer messages pass unchanged
+	lengthBytes           = 4
+	maxEditedMessageBytes = 1 << 20 // longer messages pass unchanged
 
 	insufficientPrivilege = "C42501" // a field of an error
 	passwordRequired      = "C2F003" // of dblink and postgres_fdw
@@ -158,7 +158,7 @@ func forward(to io.Writer, from io.Reader, edit func(kind byte, body []byte) []b
 			return
 		}
 		rest := int64(binary.BigEndian.Uint32(head[1:])) - lengthBytes
-		if rest >= 0 && rest <= maxEdited {
+		if rest >= 0 && rest <= maxEditedMessageBytes {
 			body := make([]byte, rest)
 			if _, err := io.ReadFull(in, body); err != nil {
 				return

@@ -15,16 +15,16 @@ import (
 type role struct {
 	Name       string       `json:"name"`
 	Login      bool         `json:"login"`
-	Alone      bool         `json:"alone,omitempty"` // does not inherit
+	Alone      bool         `json:"alone,omitempty"` // the role has NOINHERIT
 	Limit      string       `json:"limit,omitempty"`
 	Until      string       `json:"until,omitempty"`
-	Password   string       `json:"password,omitempty"` // its digest
+	Password   string       `json:"password,omitempty"` // the password's hash
 	In         []string     `json:"in,omitempty"`       // Groups for releases up to 85000fe, which wrote them quoted
 	Groups     []membership `json:"groups,omitempty"`
 	Attributes []string     `json:"attributes,omitempty"`
 	Settings   []setting    `json:"settings,omitempty"` // for all databases
 	Comment    string       `json:"comment,omitempty"`
-	Stub       bool         `json:"stub,omitempty"` // it only has to exist: a group without rights here, or the server's first superuser
+	Stub       bool         `json:"stub,omitempty"` // the role only has to exist: a group without rights in this database, or the server's first superuser
 }
 
 type membership struct {
@@ -36,9 +36,9 @@ type membership struct {
 
 const (
 	superuser = "SUPERUSER"
-	// optionsSince is the version from which a membership has the options INHERIT and SET.
-	optionsSince = 16
-	maxRoleName  = 63
+	// membershipOptionsVersion is the version from which a membership has the options INHERIT and SET.
+	membershipOptionsVersion = 16
+	maxRoleName              = 63
 )
 
 // A load grants nothing that would give a role the whole server.
@@ -47,9 +47,9 @@ var (
 	withheldGroups    = []string{"pg_execute_server_program", "pg_read_server_files", "pg_write_server_files"}
 )
 
-// askRoles lists the roles that own or may do something in the database, their members, and their groups. A service's
+// rolesQuery lists the roles that own or may do something in the database, their members, and their groups. A service's
 // login counts only if somebody has changed it.
-const askRoles = `WITH RECURSIVE me AS (SELECT oid, regexp_replace(datname, '[.](stopped|loading)$', '') || '` + types.LoginMark + `' AS logins FROM pg_database WHERE datname = current_database()),
+const rolesQuery = `WITH RECURSIVE me AS (SELECT oid, regexp_replace(datname, '[.](stopped|loading)$', '') || '` + types.LoginMark + `' AS logins FROM pg_database WHERE datname = current_database()),
 needed (oid) AS (
 	SELECT refobjid FROM pg_shdepend, me WHERE refclassid = 'pg_authid'::regclass AND (dbid = me.oid OR dbid = 0 AND classid = 'pg_database'::regclass AND objid = me.oid)
 	UNION SELECT setrole FROM pg_db_role_setting, me WHERE setdatabase = me.oid
@@ -91,8 +91,8 @@ func (d *description) role(name string) role {
 	return role{}
 }
 
-// withheld names the rights of a role that a load does not give.
-func (d *description) withheld(r role) (rights []string) {
+// rightsNotRestored names the rights of a role that a load does not give.
+func (d *description) rightsNotRestored(r role) (rights []string) {
 	for _, a := range r.Attributes {
 		if !r.Stub && !slices.Contains(carriedAttributes, a) {
 			rights = append(rights, a)
@@ -109,11 +109,11 @@ func (d *description) withheld(r role) (rights []string) {
 // serverRole is a role that the server has.
 type serverRole struct {
 	super    bool
-	ours     bool // the component's databases use it, or one of its groups
-	theirs   bool // other databases do
+	ours     bool // this service's databases use the role, or one of its groups
+	theirs   bool // other databases use the role, or one of its groups
 	powerful bool // it has an attribute or a predefined role, or one of its groups has
 	expires  bool
-	bypasses bool     // row security
+	bypasses bool     // the role has BYPASSRLS
 	settings []string // NAME=VALUE
 }
 
@@ -126,7 +126,7 @@ type serverRoles struct {
 	has   map[string]serverRole
 }
 
-const askServerRoles = `WITH RECURSIVE tagged (oid, tag) AS (
+const serverRolesQuery = `WITH RECURSIVE tagged (oid, tag) AS (
 	SELECT refobjid, CASE WHEN datname IN (%s) THEN 'ours' ELSE 'theirs' END FROM pg_shdepend
 		JOIN pg_database d ON d.oid = CASE WHEN classid = 'pg_database'::regclass THEN objid ELSE dbid END WHERE refclassid = 'pg_authid'::regclass
 	UNION SELECT roleid, CASE WHEN rolname = %s THEN 'ours' ELSE 'theirs' END FROM pg_auth_members JOIN pg_roles r ON r.oid = member WHERE rolname LIKE '%%` + ownerEnd + `'
@@ -140,7 +140,7 @@ func (c component) serverRoles(ctx context.Context) (serverRoles, error) {
 	for end := range c.there {
 		own = append(own, literal(c.name+end))
 	}
-	rows, err := c.ask(ctx, fmt.Sprintf(askServerRoles, strings.Join(own, ", "), literal(c.ownerRole())))
+	rows, err := c.ask(ctx, fmt.Sprintf(serverRolesQuery, strings.Join(own, ", "), literal(c.ownerRole())))
 	all := serverRoles{has: map[string]serverRole{}}
 	for _, r := range rows {
 		is := func(i int) bool { return r.Text(i) == "true" }
@@ -160,9 +160,9 @@ func (c component) manages(role string) bool {
 // beginRoles begins a transaction that waits for those of other loads, which may need the same roles.
 const beginRoles = "BEGIN; SET LOCAL client_min_messages = error; DO $$ BEGIN PERFORM pg_advisory_xact_lock(hashtext('isonomia.roles')); END $$;\n"
 
-// putRoles returns a transaction that creates the roles of d that the server lacks. With update, existing roles that
+// syncRolesSQL returns a transaction that creates the roles of d that the server lacks. With update, existing roles that
 // nothing else uses become like those of d, too.
-func (c component) putRoles(d *description, on serverRoles, update bool) string {
+func (c component) syncRolesSQL(d *description, on serverRoles, update bool) string {
 	var create, alter, grant strings.Builder
 	for _, r := range d.Roles {
 		is, exists := on.has[r.Name]
@@ -180,7 +180,7 @@ func (c component) putRoles(d *description, on serverRoles, update bool) string 
 			group, old := on.has[m.Group]
 			switch {
 			case is.super, group.super, slices.Contains(withheldGroups, m.Group):
-			case r.Name == c.ownerRole() && group.shared(): // its views need the group, which may be a namesake here
+			case r.Name == c.ownerRole() && group.shared(): // the owner's views need the group, although here it may be another role with the same name
 				if m.Admin = false; !group.powerful {
 					grant.WriteString(m.grant(r.Name, on.major))
 				}
@@ -228,7 +228,7 @@ func (r role) define(withLogin bool) string {
 		s += " VALID UNTIL " + literal(r.Until)
 	}
 	if withLogin {
-		s += flag("LOGIN", r.Login) + " PASSWORD " + literal(r.Password) // an empty one is none
+		s += flag("LOGIN", r.Login) + " PASSWORD " + literal(r.Password) // an empty password means none
 	}
 	s += fmt.Sprintf(";\nCOMMENT ON %s IS %s;\n", who, literal(r.Comment))
 	for _, set := range r.Settings {
@@ -240,7 +240,7 @@ func (r role) define(withLogin bool) string {
 func (m membership) grant(to string, major int) string {
 	s := fmt.Sprintf("GRANT %s TO %s", identifier(m.Group), identifier(to))
 	switch {
-	case major >= optionsSince:
+	case major >= membershipOptionsVersion:
 		s += fmt.Sprintf(" WITH ADMIN %v, INHERIT %v, SET %v", m.Admin, !m.NoInherit, !m.NoSet)
 	case m.Admin:
 		s += " WITH ADMIN OPTION"

@@ -24,29 +24,29 @@ var scratchOptions = []string{"--listen_addresses=", "--shared_buffers=32MB", "-
 	"--fsync=off", "--full_page_writes=off", "--wal_level=minimal", "--max_wal_senders=0", "--min_wal_size=32MB", "--max_wal_size=128MB",
 	"--autovacuum=off", "--jit=off", "--max_parallel_workers=0", "--max_worker_processes=0", "--restart_after_crash=off", "--log_min_messages=fatal", "--log_min_error_statement=panic"}
 
-// blueprint is what a scratch server takes from the real one, because it decides whether a load works.
-type blueprint struct {
+// serverConfig holds the settings that a temporary server copies from the real one, because they decide whether a dump loads.
+type serverConfig struct {
 	major, bin      string
 	initdb, options []string
 }
 
 // The lock table has the size of the real server's, though there may be fewer connections.
-const askBlueprint = `SELECT json_build_array(current_setting('server_version_num')::int / 10000, (SELECT setting FROM pg_config WHERE name = 'BINDIR'),
+const serverConfigQuery = `SELECT json_build_array(current_setting('server_version_num')::int / 10000, (SELECT setting FROM pg_config WHERE name = 'BINDIR'),
 	pg_encoding_to_char(encoding), datcollate, datctype, current_setting('shared_preload_libraries'),
 	current_setting('max_locks_per_transaction')::int * (current_setting('max_connections')::int / 100 + 1)) FROM pg_database WHERE datname = 'template0';`
 
-// blueprintFor asks the server. If that does not answer, as on the day when it matters most, the payload's version counts.
-func (s server) blueprintFor(ctx context.Context, version string) (blueprint, error) {
-	rows, err := s.ask(ctx, askBlueprint)
+// readConfig queries the server's configuration. If the server is down, as after a disaster, it uses defaults for the payload's version.
+func (s server) readConfig(ctx context.Context, version string) (serverConfig, error) {
+	rows, err := s.ask(ctx, serverConfigQuery)
 	if err == nil && len(rows) == 1 {
 		r := rows[0]
-		return blueprint{major: r.Text(0), bin: r.Text(1), initdb: []string{"--encoding=" + r.Text(2), "--lc-collate=" + r.Text(3), "--lc-ctype=" + r.Text(4)},
+		return serverConfig{major: r.Text(0), bin: r.Text(1), initdb: []string{"--encoding=" + r.Text(2), "--lc-collate=" + r.Text(3), "--lc-ctype=" + r.Text(4)},
 			options: []string{"--shared_preload_libraries=" + r.Text(5), "--max_locks_per_transaction=" + r.Text(6)}}, nil
 	}
 	if major := majorIn(version); major != "" {
-		return blueprint{major: major, initdb: []string{"--encoding=UTF8"}, options: []string{"--max_locks_per_transaction=256"}}, nil
+		return serverConfig{major: major, initdb: []string{"--encoding=UTF8"}, options: []string{"--max_locks_per_transaction=256"}}, nil
 	}
-	return blueprint{}, fmt.Errorf("%w: query the PostgreSQL server's version: %w", activate.ErrUntried, err)
+	return serverConfig{}, fmt.Errorf("%w: query the PostgreSQL server's version: %w", activate.ErrUntried, err)
 }
 
 func majorIn(text string) string {
@@ -55,7 +55,7 @@ func majorIn(text string) string {
 }
 
 // serverPrograms returns the first of dirs that has a server of the blueprint's version.
-func (b blueprint) serverPrograms(ctx context.Context, scratch *dbserver.Scratch, dirs []string) (string, error) {
+func (b serverConfig) serverPrograms(ctx context.Context, scratch *dbserver.Scratch, dirs []string) (string, error) {
 	for _, dir := range slices.Concat([]string{b.bin}, dirs, filepath.SplitList(runner.Path)) {
 		program, err := runner.Find("postgres", dir)
 		if err != nil || filepath.Dir(program) != filepath.Clean(dir) {
@@ -80,7 +80,7 @@ func (m *Module) TestLoad(ctx context.Context, in activate.Instance, p activate.
 // ServeScratch implements activate.StandIn.
 func (m *Module) ServeScratch(ctx context.Context, in activate.Instance, version, dir string, use func(context.Context, map[string]string) error) error {
 	live := serverFor(in)
-	like, err := live.blueprintFor(ctx, version)
+	like, err := live.readConfig(ctx, version)
 	if err != nil {
 		return err
 	}

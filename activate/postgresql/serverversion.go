@@ -13,7 +13,7 @@ var _ activate.ServerVersioner = (*Module)(nil)
 
 // ServerVersion implements activate.ServerVersioner.
 func (m *Module) ServerVersion(ctx context.Context, settings map[string]string) (string, error) {
-	release, err := serverOf(settings).names(ctx, askRelease)
+	release, err := serverOf(settings).names(ctx, versionQuery)
 	if err != nil {
 		return "", err
 	}

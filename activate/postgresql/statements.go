@@ -9,8 +9,8 @@ import (
 	"strings"
 )
 
-// maxStatement is the size from which a statement is passed on without a look at it.
-const maxStatement = 1 << 20
+// maxStatementBytes is the size above which a statement is passed on without being inspected.
+const maxStatementBytes = 1 << 20
 
 // dumpStatement is one statement of a dump, or one line between two of them.
 type dumpStatement struct {
@@ -34,7 +34,7 @@ var copyStart = regexp.MustCompile(`(?m)^COPY .* FROM stdin;\s*\z`)
 func rewrite(w io.Writer, r io.Reader, change func(dumpStatement) string) error {
 	in, out := bufio.NewReaderSize(r, 1<<16), bufio.NewWriterSize(w, 1<<16)
 	for {
-		s, err := nextStatement(in, func(piece string) { _, _ = out.WriteString(change(dumpStatement{text: piece})) }) // out keeps its error
+		s, err := nextStatement(in, func(piece string) { _, _ = out.WriteString(change(dumpStatement{text: piece})) }) // out remembers the error
 		_, failed := out.WriteString(change(s))
 		for rows, start := copyStart.MatchString(s.bare), true; rows && err == nil && failed == nil; {
 			var row []byte
@@ -78,7 +78,7 @@ func nextStatement(in *bufio.Reader, spill func(string)) (dumpStatement, error) 
 		if err != nil || quote == "" && bytes.HasSuffix(line, []byte("\n")) && (between || strings.HasSuffix(code, ";")) {
 			return dumpStatement{text.String(), bare.String()}, err
 		}
-		if text.Len() > maxStatement {
+		if text.Len() > maxStatementBytes {
 			spill(text.String())
 			text.Reset()
 			bare.Reset()
@@ -87,8 +87,8 @@ func nextStatement(in *bufio.Reader, spill func(string)) (dumpStatement, error) 
 	}
 }
 
-// rewriting calls use with the output of rewrite. change is not called any more when it returns.
-func rewriting(dump io.Reader, change func(dumpStatement) string, use func(io.Reader) error) error {
+// withRewrittenDump calls use with the output of rewrite. change is not called any more when it returns.
+func withRewrittenDump(dump io.Reader, change func(dumpStatement) string, use func(io.Reader) error) error {
 	r, w := io.Pipe()
 	done := make(chan struct{})
 	go func() {

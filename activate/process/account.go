@@ -29,7 +29,7 @@ type Account struct {
 	contained bool
 }
 
-// ErrMachineUser refuses a user of the node in place of a service's own.
+// ErrMachineUser is returned when a command asks to run as a user of the node instead of the service's own user.
 var ErrMachineUser = errors.New("the service does not run in a container, so any other user would be a user of the node itself")
 
 // FindAccount resolves "USER[:GROUP]" in the files that process pid has now, because entry points add and renumber users. With
@@ -37,19 +37,19 @@ var ErrMachineUser = errors.New("the service does not run in a container, so any
 func FindAccount(name string, pid int, mayBeRoot bool) (*Account, error) {
 	root := "/"
 	if pid != 0 {
-		root = filepath.Join(procOf(pid), "root")
+		root = filepath.Join(procDir(pid), "root")
 	}
-	passwd := cmp.Or(readInside(root, "etc/passwd"), "root:x:0:0::/:\n")
+	passwd := cmp.Or(readFileInRoot(root, "etc/passwd"), "root:x:0:0::/:\n")
 	_, contained := oci.BundleOf(pid)
 	defaults, ids := accounts.ExecUser{Home: "/"}, oci.IDs
 	if !contained {
-		defaults.Gid, ids = noGroup, math.MaxInt32
+		defaults.Gid, ids = nogroupGID, math.MaxInt32
 	}
-	found, err := accounts.GetExecUser(name, &defaults, strings.NewReader(passwd), strings.NewReader(readInside(root, "etc/group")))
+	found, err := accounts.GetExecUser(name, &defaults, strings.NewReader(passwd), strings.NewReader(readFileInRoot(root, "etc/group")))
 	if err != nil {
 		return nil, fmt.Errorf("%w; specify a user from the service's /etc/passwd, or a numeric user id", err)
 	}
-	user, inRange := userBelow(ids, found)
+	user, inRange := userWithinIDLimit(ids, found)
 	if !inRange {
 		return nil, fmt.Errorf("user %.80q has an id above %d", name, ids-1)
 	}
@@ -57,7 +57,7 @@ func FindAccount(name string, pid int, mayBeRoot bool) (*Account, error) {
 	if contained {
 		return a, nil
 	}
-	if own, err := credentialOf(procOf(pid)); err == nil && own.Uid == a.UID && (own.Gid == a.GID || !strings.Contains(name, ":")) {
+	if own, err := credentialOf(procDir(pid)); err == nil && own.Uid == a.UID && (own.Gid == a.GID || !strings.Contains(name, ":")) {
 		return nil, nil
 	}
 	if !mayBeRoot || os.Geteuid() != 0 {
@@ -66,8 +66,8 @@ func FindAccount(name string, pid int, mayBeRoot bool) (*Account, error) {
 	return a, nil
 }
 
-// userBelow returns a user with its own groups and more, unless one of the ids reaches limit.
-func userBelow(limit int, found *accounts.ExecUser, more ...int) (user keeper.User, inRange bool) {
+// userWithinIDLimit returns the user with its own groups and the additional ones. inRange is false if any id reaches limit.
+func userWithinIDLimit(limit int, found *accounts.ExecUser, more ...int) (user keeper.User, inRange bool) {
 	groups := slices.Concat([]int{found.Gid}, found.Sgids, more)
 	slices.Sort(groups)
 	if max(found.Uid, slices.Max(groups)) >= limit || min(found.Uid, groups[0]) < 0 {
@@ -80,13 +80,13 @@ func userBelow(limit int, found *accounts.ExecUser, more ...int) (user keeper.Us
 	return user, true
 }
 
-// noGroup is the group of a number that the machine has no account for.
-const noGroup = 65534
+// nogroupGID is the group of a numeric user id that has no account on the machine.
+const nogroupGID = 65534
 
-func procOf(pid int) string { return filepath.Join("/proc", strconv.Itoa(pid)) }
+func procDir(pid int) string { return filepath.Join("/proc", strconv.Itoa(pid)) }
 
-// readInside returns a regular file of a tree that a service controls, or "".
-func readInside(root, name string) string {
+// readFileInRoot reads a regular, world-readable file below a root directory that a service controls. It returns "" on any error.
+func readFileInRoot(root, name string) string {
 	dir, err := os.Open(root)
 	if err != nil {
 		return ""
@@ -114,19 +114,19 @@ func (a *Account) credential() *syscall.Credential {
 	return &syscall.Credential{Uid: a.UID, Gid: a.GID, Groups: a.Groups}
 }
 
-// credential returns who runs the command beside a process that is in no container.
+// credential returns the user and groups for a command that runs next to a process which is not in a container.
 func (b Beside) credential(proc string) (*syscall.Credential, error) {
 	own, err := credentialOf(proc)
 	switch {
 	case err != nil || b.As == nil:
 		return own, err
-	case b.As.contained: // its container has just ended, and its root must not become the machine's
+	case b.As.contained: // the container has just exited, and its root user must not become the machine's root
 		return nil, activate.ErrNotRunning
 	}
 	return b.As.credential(), nil
 }
 
-// credentialFor returns who runs the command for a service without a process; nil: the agent.
+// credentialFor returns the user for a command of a service that has no process. Nil means the agent's user.
 func (b Beside) credentialFor(c runner.Command) *syscall.Credential {
 	switch {
 	case b.As != nil:

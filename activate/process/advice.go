@@ -8,7 +8,7 @@ import (
 	"github.com/isonomia-mesh/isonomia/activate/keeper"
 )
 
-// Advice is what the caller of Start knows beyond the instance. Each function may be nil.
+// Advice holds optional callbacks with which the caller of Start influences readiness checks. Each may be nil.
 type Advice struct {
 	// Serves reports whether a program without a health check has all ports open that it is going to open.
 	Serves func(pid int) bool
@@ -23,13 +23,13 @@ func WithAdvice(ctx context.Context, a Advice) context.Context {
 	return context.WithValue(ctx, adviceKey{}, a)
 }
 
-func adviceIn(ctx context.Context) Advice {
+func adviceFromContext(ctx context.Context) Advice {
 	a, _ := ctx.Value(adviceKey{}).(Advice)
 	return a
 }
 
-func overtime(ctx context.Context, age, deadline time.Duration) time.Duration {
-	if ask := adviceIn(ctx).Overtime; ask != nil {
+func extraStartTime(ctx context.Context, age, deadline time.Duration) time.Duration {
+	if ask := adviceFromContext(ctx).Overtime; ask != nil {
 		return ask(ctx, age, deadline)
 	}
 	return 0

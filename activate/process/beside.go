@@ -118,7 +118,7 @@ func prepareThread(c runner.Command, sys *syscall.SysProcAttr) (end func(), err 
 	if err != nil || first == 0 {
 		return end, err
 	}
-	if err := enterNamespaces(procOf(first)); err != nil {
+	if err := enterNamespaces(procDir(first)); err != nil {
 		end()
 		return nil, err
 	}
@@ -131,7 +131,7 @@ var unheard = []string{"NOTIFY_SOCKET=", "WATCHDOG_USEC=", "WATCHDOG_PID=", "LIS
 
 func (b Beside) run(ctx context.Context, pid int) (int, error) {
 	if container, ok := oci.BundleOf(pid); ok {
-		return b.runIn(ctx, container, pid)
+		return b.runInContainer(ctx, container, pid)
 	}
 	proc := filepath.Join("/proc", strconv.Itoa(pid))
 	given, err := b.environment(proc)

@@ -23,7 +23,7 @@ func bindsOf(in activate.Instance, c image.Config) (all []confine.Bind) {
 	for _, v := range volumesOf(in, c) {
 		b := confine.Bind{From: v.dir(), At: v.At, ReadOnly: v.ReadOnly, Volume: true, Shared: v.Shared != ""}
 		if v.Subpath != "" {
-			b.From, b.NoLinks = filepath.Join(withoutLinks(b.From), v.Subpath), true
+			b.From, b.NoLinks = filepath.Join(resolveExistingSymlinks(b.From), v.Subpath), true
 		}
 		all = append(all, b)
 	}
@@ -33,31 +33,31 @@ func bindsOf(in activate.Instance, c image.Config) (all []confine.Bind) {
 		case m.IsVolume() || isCopiedToLayer(m):
 			continue
 		case m.File != "":
-			b.From = filepath.Join(withoutLinks(filepath.Dir(in.FilesDir())), filepath.Base(in.FilesDir()), m.File)
+			b.From = filepath.Join(resolveExistingSymlinks(filepath.Dir(in.FilesDir())), filepath.Base(in.FilesDir()), m.File)
 		case m.Subpath == "":
-			b.From = withoutLinks(wholePackage(in, m))
+			b.From = resolveExistingSymlinks(packageLinksDir(in, m))
 		default:
-			b.From = withoutLinks(filepath.Join(in.Uses[m.Package], m.Subpath)) // checkBinds says that it stays inside
+			b.From = resolveExistingSymlinks(filepath.Join(in.Uses[m.Package], m.Subpath)) // checkBinds has verified that the path stays inside the package
 		}
 		all = append(all, b)
 	}
 	return all
 }
 
-// withoutLinks resolves a path that no service can change, as far as it exists.
-func withoutLinks(path string) string {
+// resolveExistingSymlinks resolves the symlinks in the part of path that exists. No service may be able to change the path.
+func resolveExistingSymlinks(path string) string {
 	if resolved, err := filepath.EvalSymlinks(path); err == nil || path == filepath.Dir(path) {
 		return resolved
 	}
-	return filepath.Join(withoutLinks(filepath.Dir(path)), filepath.Base(path))
+	return filepath.Join(resolveExistingSymlinks(filepath.Dir(path)), filepath.Base(path))
 }
 
-// wholePackage returns the place for hard links to a package, whose own directory only the service's user may enter.
-func wholePackage(in activate.Instance, m state.Bind) string {
+// packageLinksDir returns the directory for hard links to a package's files. Only the service's user may enter the package's own directory.
+func packageLinksDir(in activate.Instance, m state.Bind) string {
 	return filepath.Join(workOf(in), "packages", m.Package)
 }
 
-// checkBinds refuses what could not be mounted.
+// checkBinds returns an error if one of the instance's mounts would fail.
 func checkBinds(in activate.Instance, c image.Config) error {
 	for _, m := range in.Spec.Launch.Binds.List() {
 		if m.Package == "" {
@@ -76,13 +76,13 @@ func checkBinds(in activate.Instance, c image.Config) error {
 	return volumes.Check(volumes.Of(in.Spec.Launch, c.Volumes))
 }
 
-// furnishMounts prepares the sources of the mount blocks.
-func furnishMounts(in activate.Instance) (err error) {
+// prepareMountSources prepares the sources of the mount blocks.
+func prepareMountSources(in activate.Instance) (err error) {
 	linked := map[string]bool{}
 	for _, m := range in.Spec.Launch.Binds.List() {
 		if m.File != "" {
-			err = setMode(in, m)
-		} else if dir := wholePackage(in, m); m.Package != "" && m.Subpath == "" && !linked[dir] {
+			err = setMountedFileMode(in, m)
+		} else if dir := packageLinksDir(in, m); m.Package != "" && m.Subpath == "" && !linked[dir] {
 			linked[dir], err = true, cmp.Or(os.MkdirAll(dir, 0o755), linkTree(in.Uses[m.Package], dir))
 		}
 		if err != nil {
@@ -92,7 +92,7 @@ func furnishMounts(in activate.Instance) (err error) {
 	return nil
 }
 
-func setMode(in activate.Instance, m state.Bind) error {
+func setMountedFileMode(in activate.Instance, m state.Bind) error {
 	root, err := os.OpenRoot(in.FilesDir())
 	if err != nil {
 		return err
@@ -108,9 +108,9 @@ func setMode(in activate.Instance, m state.Bind) error {
 	return root.Chmod(m.File, fs.FileMode(cmp.Or(m.Mode, mode)).Perm())
 }
 
-// isMounted reports whether a program is not the image's. A volume may not be filled yet, so only one that is named by
-// its path is taken to be there.
-func isMounted(in activate.Instance, program string, byPath bool) bool {
+// isProgramFromMount reports whether a program comes from a mount and not from the image. A volume may still be empty, so it counts only if the
+// program is named by its path.
+func isProgramFromMount(in activate.Instance, program string, byPath bool) bool {
 	for _, b := range in.Spec.Launch.Binds.List() {
 		rest, below := strings.CutPrefix(program+"/", b.At+"/")
 		if below && (b.File != "" || b.IsVolume() && byPath) {

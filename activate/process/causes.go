@@ -118,7 +118,7 @@ func (m *Module) whereItListens(ctx context.Context, in activate.Instance, st ke
 		return ""
 	}
 	var hint string
-	_ = inItsNetwork(in, func(ctx context.Context, s activate.Spec) error {
+	_ = probeInInstanceNetwork(in, func(ctx context.Context, s activate.Spec) error {
 		found := activate.Listening(func(pid int) bool {
 			id, err := m.keeper.Owner(ctx, pid)
 			return err == nil && id == st.ID

@@ -26,15 +26,15 @@ import (
 	"github.com/isonomia-mesh/isonomia/model/types"
 )
 
-// This file has what a container needs beside what every image gets. See activate/internal/oci/DESIGN.md.
+// This file has the setup that containers need in addition to that of all images. See activate/internal/oci/DESIGN.md.
 
 func isContainer(in activate.Instance) bool { return in.Spec.Launch.Container.Enabled }
 
 func hasGateway(in activate.Instance) bool { return in.Spec.Launch.Container.HasGateway() }
 
-// awaitsPorts reports whether closed ports keep an instance from being ready. The ports of a network's owner may be served by
-// its neighbours, which start only when the owner is ready.
-func awaitsPorts(in activate.Instance) bool {
+// needsOpenPorts reports whether an instance is ready only once its ports are open. If other containers share its network, they may serve those
+// ports, and they start only after this instance is ready.
+func needsOpenPorts(in activate.Instance) bool {
 	return !in.Spec.Launch.Container.HasNeighbours
 }
 
@@ -68,15 +68,15 @@ func findUser(name string, more []string, passwd, group string) (user keeper.Use
 	if err != nil {
 		return user, "", fmt.Errorf("%w; specify groups of the image, or numeric group ids", err)
 	}
-	user, inRange := userBelow(oci.IDs, found, added...)
+	user, inRange := userWithinIDLimit(oci.IDs, found, added...)
 	if !inRange {
 		return user, "", fmt.Errorf("user %.80q has an id above %d, the highest id in a container; specify another user with run { user = ... }", name, oci.IDs-1)
 	}
 	return user, cmp.Or(found.Home, "/"), nil
 }
 
-// asContainer completes the keeper's spec if the instance is a container.
-func asContainer(in activate.Instance, s keeper.Spec) (keeper.Spec, error) {
+// addContainerSpec completes the keeper's spec if the instance is a container.
+func addContainerSpec(in activate.Instance, s keeper.Spec) (keeper.Spec, error) {
 	if !isContainer(in) {
 		return s, nil
 	}
@@ -84,7 +84,7 @@ func asContainer(in activate.Instance, s keeper.Spec) (keeper.Spec, error) {
 		return s, fmt.Errorf("run %q as a container: %w", in.Service, err)
 	}
 	devices := oci.DeviceRights{Allowed: in.Spec.AllowedDevices, DisksAndMemory: in.Spec.MayBeRoot}
-	if _, err := devices.Find(in.Spec.Launch.Container); err != nil { // before the running instance is stopped for this one
+	if _, err := devices.Find(in.Spec.Launch.Container); err != nil { // fail early, before the running instance is stopped to make way for this one
 		return s, err
 	}
 	c, err := readImage(in.Package)
@@ -95,10 +95,10 @@ func asContainer(in activate.Instance, s keeper.Spec) (keeper.Spec, error) {
 	s.Container = &keeper.Container{Hostname: hostnameOf(in), User: user}
 	s.Container.AllowedDevices, s.Container.DisksAndMemory = devices.Allowed, devices.DisksAndMemory
 	s.Root.Keep = []string{in.StateDir}
-	for _, dir := range slices.Concat(writtenDirs(in), slices.Sorted(maps.Values(in.Uses))) {
+	for _, dir := range slices.Concat(fileAndSecretDirs(in), slices.Sorted(maps.Values(in.Uses))) {
 		s.Root.Binds = append(s.Root.Binds, confine.Bind{From: dir, At: dir, ReadOnly: true})
 	}
-	s.Root.Binds = append(s.Root.Binds, copyBinds(in)...)
+	s.Root.Binds = append(s.Root.Binds, writableCopyBinds(in)...)
 	s.Notify = ""
 	s.Env = slices.DeleteFunc(s.Env, func(entry string) bool { // an image expects none of these defaults
 		name, _, _ := strings.Cut(entry, "=")
@@ -108,8 +108,7 @@ func asContainer(in activate.Instance, s keeper.Spec) (keeper.Spec, error) {
 	return s, err
 }
 
-// chooseRuntime names the one that works, if the instance is a container and the machine has several. If none has passed
-// its trial, the service still tries the first.
+// chooseRuntime selects a working OCI runtime for a container if the machine has several. If none passes its test, the first is used.
 func chooseRuntime(ctx context.Context, in activate.Instance, c *keeper.Container) {
 	if c == nil {
 		return
@@ -119,8 +118,8 @@ func chooseRuntime(ctx context.Context, in activate.Instance, c *keeper.Containe
 	}
 }
 
-// writtenDirs returns the directories with the instance's files and secrets.
-func writtenDirs(in activate.Instance) (dirs []string) {
+// fileAndSecretDirs returns the directories with the instance's files and secrets.
+func fileAndSecretDirs(in activate.Instance) (dirs []string) {
 	if len(in.Spec.Files) > 0 {
 		dirs = append(dirs, in.FilesDir())
 	}
@@ -130,23 +129,23 @@ func writtenDirs(in activate.Instance) (dirs []string) {
 	return dirs
 }
 
-// furnishContainer gives a container a /tmp, and lets all its users read its files and secrets.
-func furnishContainer(in activate.Instance, files *rootfs.FS) (err error) {
+// prepareContainerFiles gives a container a /tmp, and lets all its users read its files and secrets.
+func prepareContainerFiles(in activate.Instance, files *rootfs.FS) (err error) {
 	if !isContainer(in) {
 		return nil
 	}
 	if _, missing := files.Lstat("tmp"); missing != nil {
-		tmp := filepath.Join(agentLayer(in), "tmp")
+		tmp := filepath.Join(generatedFilesLayerDir(in), "tmp")
 		err = cmp.Or(os.Mkdir(tmp, 0o700), os.Chmod(tmp, fs.ModeSticky|0o777))
 	}
-	for _, dir := range writtenDirs(in) {
-		err = errors.Join(err, shareInside(dir))
+	for _, dir := range fileAndSecretDirs(in) {
+		err = errors.Join(err, shareOnlyThroughMount(dir))
 	}
 	return err
 }
 
-// shareInside closes the directory above dir to the node's users, and opens dir to all who get there by a mount.
-func shareInside(dir string) error {
+// shareOnlyThroughMount closes dir's parent to the node's users, and makes dir readable for anyone who reaches it through a mount.
+func shareOnlyThroughMount(dir string) error {
 	if err := os.Chmod(filepath.Dir(dir), 0o700); err != nil {
 		return err
 	}
@@ -168,10 +167,10 @@ func shareInside(dir string) error {
 	})
 }
 
-// convertVolumes changes the owners in volumes that were last used with the other isolation.
-func convertVolumes(in activate.Instance, c image.Config, files *rootfs.FS, user *keeper.User, binds []confine.Bind) error {
+// convertVolumeOwners changes the file owners in volumes that were last used with the other isolation (process or container).
+func convertVolumeOwners(in activate.Instance, c image.Config, files *rootfs.FS, user *keeper.User, binds []confine.Bind) error {
 	for _, b := range binds {
-		if !b.Volume || b.Shared { // see takeShared
+		if !b.Volume || b.Shared { // see chownSharedVolume
 			continue
 		}
 		heir, convert := *user, idForProcess
@@ -180,7 +179,7 @@ func convertVolumes(in activate.Instance, c image.Config, files *rootfs.FS, user
 			if err != nil {
 				return err
 			}
-			heir, convert = heirOf(files, b.At, main), idForContainer
+			heir, convert = volumeOwner(files, b.At, main), idForContainer
 		}
 		err := statedir.Reown(b.From, func(o statedir.Owner) statedir.Owner {
 			return statedir.Owner{UID: convert(o.UID, int(heir.UID)), GID: convert(o.GID, int(heir.GID))}
@@ -192,9 +191,9 @@ func convertVolumes(in activate.Instance, c image.Config, files *rootfs.FS, user
 	return nil
 }
 
-// heirOf returns which user of a container gets what a process has written to a volume. Root will mostly become the user
-// that has this directory in the image.
-func heirOf(files *rootfs.FS, volume string, main keeper.User) keeper.User {
+// volumeOwner returns the container user who should own a volume's files. If the container starts as root, it usually switches to the user who owns
+// this directory in the image.
+func volumeOwner(files *rootfs.FS, volume string, main keeper.User) keeper.User {
 	if info, err := files.Stat(volume); err == nil && main.UID == 0 {
 		if st, ok := info.Sys().(*syscall.Stat_t); ok && max(st.Uid, st.Gid) < oci.IDs {
 			return keeper.User{UID: st.Uid, GID: st.Gid}
@@ -205,7 +204,7 @@ func heirOf(files *rootfs.FS, volume string, main keeper.User) keeper.User {
 
 func isContainerID(id int) bool { return id/oci.IDs == oci.DiskBase/oci.IDs }
 
-// idForContainer returns what a container's volume stores for an id. Low ids are the image's own.
+// idForContainer maps a user or group id to the id that a container's volume stores on disk. Low ids are the image's own.
 func idForContainer(id, heir int) int {
 	switch {
 	case isContainerID(id):
@@ -216,7 +215,7 @@ func idForContainer(id, heir int) int {
 	return oci.DiskBase + heir
 }
 
-// idForProcess is the reverse. Only a process of root has several users.
+// idForProcess is the reverse of idForContainer. Only a process that runs as root keeps several distinct owners.
 func idForProcess(id, heir int) int {
 	switch {
 	case !isContainerID(id):
@@ -227,8 +226,8 @@ func idForProcess(id, heir int) int {
 	return heir
 }
 
-// runIn runs the command in the container whose process 1 is pid.
-func (b Beside) runIn(ctx context.Context, container oci.Bundle, pid int) (int, error) {
+// runInContainer runs the command in the container whose process 1 is pid.
+func (b Beside) runInContainer(ctx context.Context, container oci.Bundle, pid int) (int, error) {
 	e := oci.Exec{Argv: b.Argv, Dir: b.Dir, Env: slices.Clone(b.Env), Stdin: b.Stdin, Stdout: b.Stdout, Stderr: b.Stderr, Terminal: b.Terminal != ""}
 	if b.As != nil {
 		e.User = &specs.User{UID: b.As.UID, GID: b.As.GID, AdditionalGids: b.As.Groups}
@@ -244,7 +243,7 @@ func (b Beside) runIn(ctx context.Context, container oci.Bundle, pid int) (int, 
 
 // probeContainer runs a health command in a container.
 func probeContainer(ctx context.Context, pid int, argv, env []string) error {
-	// Only what a drill adds is not in the container's own environment.
+	// The container has its own environment, which lacks only the addresses that a restore drill adds.
 	added := slices.DeleteFunc(slices.Clone(env), func(entry string) bool { return !strings.HasPrefix(entry, "ISONOMIA_ADDRESS_") })
 	said, code, err := Beside{Argv: argv, Env: added}.Ask(ctx, pid)
 	switch {

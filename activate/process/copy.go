@@ -28,25 +28,25 @@ import (
 // copyArgument makes this program the helper. runner.Work would need argv[0], which nsenter cannot set.
 const copyArgument = "isonomia-copy-files"
 
-// The helper's further descriptors.
+// The extra file descriptors that the copy helper inherits.
 const (
 	programFD = 3 + iota
 	rootFD
 )
 
-// Copy is the service's end of isonomia cp.
+// Copy describes the service's side of an "isonomia cp" command.
 type Copy struct {
 	Path   string // absolute, below the working directory, or below "~"
-	Name   string // of the file or tree in the archive
+	Name   string // name of the file or directory in the archive
 	Upload bool
 	Owners bool
 }
 
-// copyJob is what the helper is told.
+// copyJob holds the arguments that are passed to the copy helper process.
 type copyJob struct {
 	Copy
 	Dir, Home string
-	User      *syscall.Credential // nil: it stays the agent's
+	User      *syscall.Credential // if nil, the helper keeps the agent's user
 	Chroot    bool
 
 	contained bool // User has the ids of a container
@@ -65,7 +65,7 @@ func (b Beside) Copy(ctx context.Context, pid int, shell runner.Command, c Copy)
 	}
 	argv, open := []string{fmt.Sprint("/proc/self/fd/", programFD), copyArgument, string(text)}, []string{"/proc/self/exe"}
 	if job.Chroot {
-		open = append(open, filepath.Join(procOf(pid), "root"))
+		open = append(open, filepath.Join(procDir(pid), "root"))
 	}
 	if job.contained { // a program with threads cannot enter a user namespace
 		nsenter, err := search("nsenter", oci.Path)
@@ -75,7 +75,7 @@ func (b Beside) Copy(ctx context.Context, pid int, shell runner.Command, c Copy)
 		argv = append([]string{nsenter, "--user", "--target", strconv.Itoa(pid), "--"}, argv...)
 	}
 	cmd := &exec.Cmd{Path: argv[0], Args: argv, Env: []string{}, Dir: "/", Stdin: b.Stdin, Stdout: b.Stdout, Stderr: b.Stderr,
-		SysProcAttr: &syscall.SysProcAttr{Setsid: true}} // it ends with its pipes
+		SysProcAttr: &syscall.SysProcAttr{Setsid: true}} // the helper exits when its pipes close
 	for _, path := range open {
 		f, err := os.Open(path)
 		if err != nil {
@@ -95,7 +95,7 @@ func (b Beside) copyJob(pid int, shell runner.Command, c Copy) (copyJob, error) 
 		dir := cmp.Or(shell.Dir, "/")
 		return copyJob{Copy: c, Dir: dir, Home: dir, User: b.credentialFor(shell)}, nil
 	}
-	given, err := b.environment(procOf(pid))
+	given, err := b.environment(procDir(pid))
 	if err != nil {
 		return copyJob{}, err
 	}
@@ -110,7 +110,7 @@ func (b Beside) copyJob(pid int, shell runner.Command, c Copy) (copyJob, error) 
 		job.User = &syscall.Credential{Uid: first.User.UID, Gid: first.User.GID, Groups: first.User.AdditionalGids}
 		return job, err
 	case isRoot:
-		job.User, err = b.credential(procOf(pid))
+		job.User, err = b.credential(procDir(pid))
 	}
 	return job, err
 }
@@ -118,7 +118,7 @@ func (b Beside) copyJob(pid int, shell runner.Command, c Copy) (copyJob, error) 
 // hasAgentsMounts reports whether a process sees the same files as the agent. It compares the lists of mounts, whose
 // numbers differ between namespaces, because an agent under Docker may not open the root directory of another user's process.
 func hasAgentsMounts(pid int) bool {
-	theirs, err := os.ReadFile(filepath.Join(procOf(pid), "mountinfo"))
+	theirs, err := os.ReadFile(filepath.Join(procDir(pid), "mountinfo"))
 	if err != nil {
 		return false
 	}
@@ -143,17 +143,17 @@ func copyFiles(text string) error {
 	if err := json.Unmarshal([]byte(text), &job); err != nil {
 		return err
 	}
-	if err := job.confine(); err != nil {
+	if err := job.enterServiceRootAndUser(); err != nil {
 		return fmt.Errorf("switch to the service's user: %w", err)
 	}
 	warn := func(text string) { fmt.Fprintln(os.Stderr, text) }
 	if job.Upload {
-		return filecopy.Unpack(untilHangUp(os.Stdin), job.place().WithOwners(job.Owners), job.Name, warn)
+		return filecopy.Unpack(failReadsOnSIGHUP(os.Stdin), job.resolvePath().WithOwners(job.Owners), job.Name, warn)
 	}
-	return filecopy.Pack(os.Stdout, job.place().WithOwners(job.Owners), job.Name, warn)
+	return filecopy.Pack(os.Stdout, job.resolvePath().WithOwners(job.Owners), job.Name, warn)
 }
 
-func (j copyJob) confine() error {
+func (j copyJob) enterServiceRootAndUser() error {
 	syscall.Close(programFD)
 	syscall.Umask(0o022)
 	if j.Chroot {
@@ -181,7 +181,7 @@ func (j copyJob) confine() error {
 	return syscall.Setuid(int(j.User.Uid))
 }
 
-func (j copyJob) place() filecopy.Place {
+func (j copyJob) resolvePath() filecopy.Place {
 	switch {
 	case filepath.IsAbs(j.Path):
 		return filecopy.At(j.Path)
@@ -191,8 +191,8 @@ func (j copyJob) place() filecopy.Place {
 	return filecopy.Below(j.Dir, j.Path)
 }
 
-// untilHangUp turns SIGHUP into a failed read, so that a half-written file is removed.
-func untilHangUp(in io.Reader) io.Reader {
+// failReadsOnSIGHUP turns SIGHUP into a failed read, so that a half-written file is removed.
+func failReadsOnSIGHUP(in io.Reader) io.Reader {
 	r, w := io.Pipe()
 	hangUp := make(chan os.Signal, 1)
 	signal.Notify(hangUp, syscall.SIGHUP)

@@ -23,11 +23,11 @@ import (
 )
 
 const (
-	// answerWithin bounds the wait for a database that is ready by all other signs. It may only be asked in the wrong way.
-	answerWithin = 5 * time.Minute
-	pingTimeout  = 10 * time.Second
-	maxFileHead  = 16 << 10 // bytes
-	maxResult    = 64 << 20 // bytes of a command's output
+	// databaseAnswerTimeout limits the wait for a database that seems ready but does not answer, because the readiness query itself may be wrong.
+	databaseAnswerTimeout = 5 * time.Minute
+	pingTimeout           = 10 * time.Second
+	maxFileHeadBytes      = 16 << 10
+	maxCommandOutputBytes = 64 << 20
 )
 
 // DatabaseOf returns the database server that an instance runs from its image, if any.
@@ -35,13 +35,13 @@ func DatabaseOf(in activate.Instance) (database.Server, bool) {
 	if !in.Spec.Launch.Image || in.Type != Type {
 		return database.Server{}, false
 	}
-	return recognise(in)
+	return recogniseDatabaseServer(in)
 }
 
-func recognise(in activate.Instance) (database.Server, bool) {
+func recogniseDatabaseServer(in activate.Instance) (database.Server, bool) {
 	l := in.Spec.Launch
 	filled, c, err := asImageSays(in)
-	if err != nil { // it is not here yet, or the start reports the error
+	if err != nil { // the image is not on this node yet, or the start will report the error
 		return database.Server{}, false
 	}
 	p := database.Program{Named: l.Database, Command: c.Command(in.Spec.Command, true), Default: c.Cmd,
@@ -54,7 +54,7 @@ func recognise(in activate.Instance) (database.Server, bool) {
 
 // VolumeFiles returns the files that an instance would find in its volumes on this node.
 func VolumeFiles(in activate.Instance) database.Files {
-	c, _ := readImage(in.Package) // as in DatabaseOf
+	c, _ := readImage(in.Package) // the error is ignored, as in DatabaseOf
 	all := volumesOf(in, c)
 	var binds []state.Bind
 	for _, v := range all {
@@ -68,12 +68,12 @@ func VolumeFiles(in activate.Instance) database.Files {
 		if note, _ := all[i].stored.Note(); note != nil && len(note.Starts) > 0 { // the start sets these files aside
 			return ""
 		}
-		return headOf(all[i].stored.Dir(), path.Join(all[i].Subpath, below))
+		return readFileHead(all[i].stored.Dir(), path.Join(all[i].Subpath, below))
 	}
 }
 
-// headOf returns the beginning of a service's regular file; "" if there is none.
-func headOf(dir, name string) string {
+// readFileHead returns the beginning of a regular file below dir, or "" if there is no such file.
+func readFileHead(dir, name string) string {
 	root, err := os.OpenRoot(dir)
 	if err != nil {
 		return ""
@@ -87,11 +87,11 @@ func headOf(dir, name string) string {
 	if info, err := f.Stat(); err != nil || !info.Mode().IsRegular() {
 		return ""
 	}
-	head, _ := io.ReadAll(io.LimitReader(f, maxFileHead))
+	head, _ := io.ReadAll(io.LimitReader(f, maxFileHeadBytes))
 	return string(head)
 }
 
-// SessionWith returns the way to ask the database of an instance whose main process is pid.
+// SessionWith returns a session for querying the database of the instance whose main process is pid.
 func SessionWith(in activate.Instance, server database.Server, pid int) database.Session {
 	s := database.Session{Server: server, Ports: slices.Collect(maps.Values(in.Spec.Launch.OwnPorts()))}
 	if hasGateway(in) { // the host network has the ports of other programs too
@@ -107,7 +107,7 @@ func runInImage(ctx context.Context, in activate.Instance, pid int, c database.C
 	if in, _, err = asImageSays(in); err != nil {
 		return res, err
 	}
-	// A server overwrites its own environment with its title.
+	// The environment is rebuilt from the spec, because a database server overwrites its own with its process title.
 	b := Beside{Env: c.Env, Given: &Environment{Dir: in.Spec.Dir}}
 	for name, value := range in.Spec.Env {
 		b.Given.Variables = append(b.Given.Variables, name+"="+value)
@@ -125,7 +125,7 @@ func runInImage(ctx context.Context, in activate.Instance, pid int, c database.C
 	}
 	defer func() { res.Stderr = stderr() }()
 	if b.Stdout = b.Stdin; !c.Discard {
-		if b.Stdout, stdout, err = collect(maxResult); err != nil {
+		if b.Stdout, stdout, err = collect(maxCommandOutputBytes); err != nil {
 			return res, err
 		}
 		defer func() { res.Stdout = stdout() }()
@@ -134,15 +134,15 @@ func runInImage(ctx context.Context, in activate.Instance, pid int, c database.C
 	return res, cmp.Or(ctx.Err(), err)
 }
 
-// awaitDatabase follows await. It waits while the database of an image is being filled, recovers, or loads its data.
-// Only an exit fails the start: a server that was never asked before must not stop working because of the question.
+// awaitDatabase runs after await. It waits while an image's database initializes, recovers or loads its data. Only an exit fails the start, so that a
+// server which worked without this check does not fail because of it.
 func (m *Module) awaitDatabase(ctx context.Context, in activate.Instance, id string) error {
 	server, ok := DatabaseOf(in)
 	if !ok || in.Spec.Launch.Supervision.NoImageHealth {
 		return nil
 	}
 	began := time.Now()
-	deadline := min(in.Spec.ReadyWithin(), answerWithin)
+	deadline := min(in.Spec.ReadyWithin(), databaseAnswerTimeout)
 	for pause := firstProbe; ctx.Err() == nil; pause = min(2*pause, max(knockAtMost, min(time.Since(began)/10, probeAtMost))) {
 		attempts, err := m.attempts(ctx, in)
 		if err != nil {
@@ -151,9 +151,9 @@ func (m *Module) awaitDatabase(ctx context.Context, in activate.Instance, id str
 		switch i := slices.IndexFunc(attempts, func(s keeper.Status) bool { return s.ID == id && s.State == keeper.Running }); {
 		case i < 0:
 			return m.ended(ctx, in, id)
-		case takesClients(ctx, in, server, attempts[i].PID):
+		case acceptsClients(ctx, in, server, attempts[i].PID):
 			return nil
-		case attempts[i].Age > deadline && overtime(ctx, attempts[i].Age, deadline) <= 0 && ctx.Err() == nil:
+		case attempts[i].Age > deadline && extraStartTime(ctx, attempts[i].Age, deadline) <= 0 && ctx.Err() == nil:
 			m.log.Warn("a database does not answer the readiness check, and is treated as ready anyway", "service", in.Service)
 			return nil
 		}
@@ -162,9 +162,9 @@ func (m *Module) awaitDatabase(ctx context.Context, in activate.Instance, id str
 	return context.Cause(ctx)
 }
 
-// takesClients does not count the server with which an entry point fills a new database. That one has no public port, and is
-// not the main process.
-func takesClients(ctx context.Context, in activate.Instance, server database.Server, pid int) bool {
+// acceptsClients reports whether the database is serving. It ignores the temporary server with which an entry point initializes a new database: that
+// server has no public port, and is not the main process.
+func acceptsClients(ctx context.Context, in activate.Instance, server database.Server, pid int) bool {
 	ctx, cancel := context.WithTimeout(ctx, pingTimeout)
 	defer cancel()
 	listens := func() bool {
@@ -184,7 +184,7 @@ func takesClients(ctx context.Context, in activate.Instance, server database.Ser
 	case database.Starting:
 		return false
 	default:
-		return listened && ctx.Err() == nil && listens() // it may just have given up
+		return listened && ctx.Err() == nil && listens() // the server may have just exited
 	}
 }
 

@@ -35,7 +35,7 @@ func DialContainer(ctx context.Context, pid int, port uint16) (c net.Conn, err e
 func DialInstance(ctx context.Context, address string) (net.Conn, error) {
 	dialer := net.Dialer{Control: func(_, _ string, c syscall.RawConn) error {
 		return c.Control(func(fd uintptr) {
-			_ = syscall.SetsockoptInt(int(fd), syscall.SOL_SOCKET, syscall.SO_PRIORITY, routing.OwnTag) // an agent that may not closes no ports
+			_ = syscall.SetsockoptInt(int(fd), syscall.SOL_SOCKET, syscall.SO_PRIORITY, routing.OwnTag) // an agent that lacks this permission does not restrict any ports either
 		})
 	}}
 	return dialer.DialContext(ctx, "tcp", address)

@@ -14,11 +14,11 @@ import (
 	"github.com/isonomia-mesh/isonomia/internal/locks"
 )
 
-// volumeLocks are by state directory, for jobs and processes alike. A launch holds them until the keeper knows its program.
+// volumeLocks has one lock per state directory, for jobs and processes. A launch holds its locks until the keeper has started the program.
 var volumeLocks locks.ByName
 
-// holdersOf returns the state directories that may have volumes of an instance, sorted.
-func holdersOf(in activate.Instance) []volumes.StateDir {
+// volumeStateDirs returns the state directories that may have volumes of an instance, sorted.
+func volumeStateDirs(in activate.Instance) []volumes.StateDir {
 	if !in.Spec.Launch.Image {
 		return nil
 	}
@@ -32,7 +32,7 @@ func holdersOf(in activate.Instance) []volumes.StateDir {
 
 func lockVolumes(in activate.Instance) (unlock func()) {
 	var held []func()
-	for _, dir := range holdersOf(in) {
+	for _, dir := range volumeStateDirs(in) {
 		held = append(held, volumeLocks.Lock(string(dir)))
 	}
 	return func() {
@@ -42,9 +42,9 @@ func lockVolumes(in activate.Instance) (unlock func()) {
 	}
 }
 
-// CutOff returns the directories with the files that unfinished first starts have left in an instance's volumes.
+// CutOff returns the directories that keep the files which interrupted first starts have left in the instance's volumes.
 func CutOff(in activate.Instance) (dirs []string) {
-	for _, dir := range holdersOf(in) {
+	for _, dir := range volumeStateDirs(in) {
 		dirs = append(dirs, firststart.SetAside(dir)...)
 	}
 	return dirs
@@ -75,19 +75,19 @@ func eachNewVolume(in activate.Instance, visit func(firststart.Volume, firststar
 	return nil
 }
 
-// beginFirstStart notes a start in the new volumes, after it has cleared them of what dead programs have left.
+// beginFirstStart records a start in each new volume, after it has moved aside the files of earlier starts that died.
 func (m *Module) beginFirstStart(ctx context.Context, in activate.Instance, start string) error {
 	if !in.Spec.Launch.Image {
 		return nil
 	}
-	if err := m.resetOwn(ctx, in); err != nil {
+	if err := m.resetInterruptedVolumes(ctx, in); err != nil {
 		return err
 	}
 	return eachNewVolume(in, func(v firststart.Volume, n firststart.Note) error {
 		if len(n.Starts) == 0 && n.Package == "" && volumes.HasFiles(v.Dir(), ".") {
-			return v.Forget() // a person has put them there
+			return v.Forget() // the files were put there by hand
 		}
-		if reset, err := m.resetIfCutOff(ctx, v, n); err != nil {
+		if reset, err := m.resetVolumeIfInterrupted(ctx, v, n); err != nil {
 			return err
 		} else if reset {
 			n.Starts = nil
@@ -97,7 +97,7 @@ func (m *Module) beginFirstStart(ctx context.Context, in activate.Instance, star
 	})
 }
 
-func (m *Module) resetIfCutOff(ctx context.Context, v firststart.Volume, n firststart.Note) (reset bool, err error) {
+func (m *Module) resetVolumeIfInterrupted(ctx context.Context, v firststart.Volume, n firststart.Note) (reset bool, err error) {
 	for _, id := range n.Starts {
 		list, err := m.keeper.ListBelow(ctx, id)
 		if err != nil || slices.ContainsFunc(list, func(s keeper.Status) bool { return s.ID == id && s.State != keeper.Exited }) {
@@ -110,20 +110,20 @@ func (m *Module) resetIfCutOff(ctx context.Context, v firststart.Volume, n first
 	return true, v.Reset(n)
 }
 
-// resetOwn sets aside a service's own volumes whose first start was cut off, also those that it no longer mounts.
-func (m *Module) resetOwn(ctx context.Context, in activate.Instance) error {
+// resetInterruptedVolumes sets aside a service's own volumes whose first start was interrupted, even if they are no longer mounted.
+func (m *Module) resetInterruptedVolumes(ctx context.Context, in activate.Instance) error {
 	noted, err := firststart.Noted(volumes.StateDir(in.StateDir))
 	for _, v := range noted {
 		n, failed := v.Note()
 		if n != nil {
-			_, failed = m.resetIfCutOff(ctx, v, *n)
+			_, failed = m.resetVolumeIfInterrupted(ctx, v, *n)
 		}
 		err = errors.Join(err, failed)
 	}
 	return err
 }
 
-// endFirstStart completes the new volumes if a program is ready or has succeeded. It returns outcome, or its own error.
+// endFirstStart marks the new volumes as initialized if the program is ready or has succeeded. It returns outcome, or its own error.
 func endFirstStart(in activate.Instance, outcome error) error {
 	exited := new(activate.ExitedError)
 	if outcome != nil && (!errors.As(outcome, &exited) || exited.Exit.Code != 0 || exited.Exit.Signal != 0) {
@@ -132,7 +132,7 @@ func endFirstStart(in activate.Instance, outcome error) error {
 	defer lockVolumes(in)()
 	err := eachNewVolume(in, func(v firststart.Volume, n firststart.Note) error {
 		if in.Type == JobType && v.Own == "" && len(n.Starts) <= 1 {
-			if entries, err := os.ReadDir(v.Dir()); err == nil && len(entries) == 0 { // the start that fills it is still to come
+			if entries, err := os.ReadDir(v.Dir()); err == nil && len(entries) == 0 { // the job left the volume empty, so a later start will initialize it
 				n.Starts = nil
 				return v.Write(n)
 			}
@@ -149,7 +149,7 @@ func endFirstStart(in activate.Instance, outcome error) error {
 // such a program gets clients, because a later start must find what those clients have written.
 func KeepNewVolumes(in activate.Instance) error { return endFirstStart(in, nil) }
 
-// refuseFirstStart is for a start without the agent, which alone could tell that it has succeeded.
+// refuseFirstStart fails if a volume is still new. It guards starts that bypass the agent, because only the agent can confirm a first start.
 func refuseFirstStart(in activate.Instance) error {
 	return eachNewVolume(in, func(firststart.Volume, firststart.Note) error { return errors.New("it is new") })
 }

@@ -50,19 +50,19 @@ func newProbe(in activate.Instance) (probe, error) {
 		return nil, nil
 	case len(h.Command) > 0:
 		check, err := probeCommand(in)
-		return func(ctx context.Context, pid int) error { return fromImage(h, check(ctx, pid)) }, fromImage(h, err)
+		return func(ctx context.Context, pid int) error { return explainImageHealthError(h, check(ctx, pid)) }, explainImageHealthError(h, err)
 	}
 	name, err := healthPort(in)
 	if err != nil {
 		return nil, err
 	}
 	if h.TCP {
-		return inItsNetwork(in, func(ctx context.Context, s activate.Spec) error { return probePort(ctx, s, name) }), nil
+		return probeInInstanceNetwork(in, func(ctx context.Context, s activate.Spec) error { return probePort(ctx, s, name) }), nil
 	}
 	if !strings.HasPrefix(h.HTTP, "/") {
 		return nil, fmt.Errorf("health check of %q: path %q does not begin with a slash", in.Service, h.HTTP)
 	}
-	return inItsNetwork(in, func(ctx context.Context, s activate.Spec) error { return probeHTTP(ctx, s, name) }), nil
+	return probeInInstanceNetwork(in, func(ctx context.Context, s activate.Spec) error { return probeHTTP(ctx, s, name) }), nil
 }
 
 // asToldTo returns the port number to show in messages: the program's fixed port if it has one, else its real port.
@@ -109,7 +109,7 @@ func dial(ctx context.Context, s activate.Spec, name string) (net.Conn, error) {
 // counts only after three seconds: many programs open both kinds.
 func probeAllPorts(in activate.Instance) probe {
 	began := time.Now()
-	return inItsNetwork(in, func(ctx context.Context, s activate.Spec) error {
+	return probeInInstanceNetwork(in, func(ctx context.Context, s activate.Spec) error {
 		var closed error
 		open := false
 		for _, name := range sortedPorts(s) {
@@ -173,7 +173,7 @@ func probeHTTP(ctx context.Context, s activate.Spec, name string) error {
 	if err == nil || h.Visit == nil || h.Host != "" || len(h.Headers) > 0 || ctx.Err() != nil || errors.Is(err, syscall.ECONNREFUSED) {
 		return err
 	}
-	asVisitor(req, *h.Visit)
+	addIngressHeaders(req, *h.Visit)
 	if again := get(ctx, s, name, req); again != nil {
 		return fmt.Errorf("%w; %w", err, again)
 	}

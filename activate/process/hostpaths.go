@@ -23,6 +23,6 @@ func OwnerOfNewPath(in activate.Instance, m rights.Mount) (hostpath.Owner, error
 		return hostpath.Owner{}, err
 	}
 	main, _, err := containerUser(in, c)
-	heir := heirOf(files, m.At, main)
+	heir := volumeOwner(files, m.At, main)
 	return hostpath.Owner{Mapped: hostpath.IDs{UID: int(heir.UID), GID: int(heir.GID)}, Unmapped: service}, err
 }

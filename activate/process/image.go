@@ -96,7 +96,7 @@ func place(in activate.Instance) (activate.Instance, *confine.Root, error) {
 	root := rootOf(in, c)
 	root.Layers = files.Dirs
 	if isContainer(in) {
-		root.Layers, root.Layer = append([]string{agentLayer(in)}, files.Dirs...), in.LayerDir
+		root.Layers, root.Layer = append([]string{generatedFilesLayerDir(in)}, files.Dirs...), in.LayerDir
 	}
 	return in, root, checkBinds(in, c)
 }
@@ -152,7 +152,7 @@ func resolveIn(in activate.Instance, argv, env []string) ([]string, error) {
 		at := path.Join(dir, name)
 		info, err := root.Stat(at)
 		switch {
-		case isMounted(in, at, strings.Contains(name, "/")):
+		case isProgramFromMount(in, at, strings.Contains(name, "/")):
 			return append([]string{at}, argv[1:]...), nil
 		case err != nil: // the next directory may have it
 		case !info.Mode().IsRegular():
@@ -204,7 +204,7 @@ func furnish(in activate.Instance, user *keeper.User) error {
 		}
 	}
 	work := workOf(in)
-	etc := filepath.Join(agentLayer(in), "etc")
+	etc := filepath.Join(generatedFilesLayerDir(in), "etc")
 	upper := filepath.Join(work, "upper") // the keeper of an earlier release expects the agent to create it
 	if err := errors.Join(os.RemoveAll(work), os.Mkdir(work, 0o700), os.Mkdir(upper, 0o755), os.MkdirAll(etc, 0o755)); err != nil {
 		return fmt.Errorf("make directory: %w", err)
@@ -215,23 +215,23 @@ func furnish(in activate.Instance, user *keeper.User) error {
 		}
 	}
 	if !isContainer(in) {
-		if err := give(agentLayer(in), user); err != nil {
+		if err := give(generatedFilesLayerDir(in), user); err != nil {
 			return err
 		}
 	}
-	if err := furnishVolumes(in, c, files, user); err != nil {
+	if err := prepareVolumes(in, c, files, user); err != nil {
 		return err
 	}
-	if err := furnishContainer(in, files); err != nil {
+	if err := prepareContainerFiles(in, files); err != nil {
 		return err
 	}
-	if err := furnishMounts(in); err != nil {
+	if err := prepareMountSources(in); err != nil {
 		return err
 	}
-	if err := furnishLayer(in, c, files); err != nil {
+	if err := prepareLayer(in, c, files); err != nil {
 		return err
 	}
-	return convertVolumes(in, c, files, user, rootOf(in, c).Binds)
+	return convertVolumeOwners(in, c, files, user, rootOf(in, c).Binds)
 }
 
 // machineFiles returns the files that replace the image's in /etc: those for looking up names, and passwd and group with the instance's user.

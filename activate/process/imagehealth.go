@@ -13,19 +13,19 @@ import (
 // ImageConfig returns the configuration of the image in a package's directory.
 func ImageConfig(pkg string) (image.Config, error) { return readImage(pkg) }
 
-// fromImage adds to the error of a check where that comes from, if the model does not show it.
-func fromImage(h *activate.Health, err error) error {
+// explainImageHealthError adds to a health check's error that the check is the image's HEALTHCHECK, which the model does not show.
+func explainImageHealthError(h *activate.Health, err error) error {
 	if err == nil || !h.OfImage {
 		return err
 	}
 	return fmt.Errorf("%w (this check is the image's HEALTHCHECK; a health block replaces it, and health { disabled = true } turns it off)", err)
 }
 
-// onceListening returns the probe for a start. A check that was written for Docker expects to be run after its interval. Asked
-// at once, it may be answered by the server that an entry point runs to fill a database, so the real one must listen first.
-func onceListening(in activate.Instance, check probe) probe {
+// checkOnceListening delays a health check until a port is open. A check written for Docker expects to run only after its interval. Run at once, it
+// might reach the temporary server with which an entry point initializes a database.
+func checkOnceListening(in activate.Instance, check probe) probe {
 	h := in.Spec.Health
-	if h == nil || len(h.Command) == 0 || !h.OfImage && !isContainer(in) || !awaitsPorts(in) {
+	if h == nil || len(h.Command) == 0 || !h.OfImage && !isContainer(in) || !needsOpenPorts(in) {
 		return check
 	}
 	listens := probeAllPorts(in)

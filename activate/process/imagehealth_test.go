@@ -37,7 +37,7 @@ func TestReadinessBeyondTheMainProcess(t *testing.T) {
 func TestImageCheckWaitsForAPort(t *testing.T) {
 	for _, ofImage := range []bool{true, false} {
 		spec := activate.Spec{Host: ownHost(), Ports: map[string]int{"sql": freePort()}, Health: &activate.Health{Command: []string{"true"}, OfImage: ofImage}}
-		err := onceListening(activate.Instance{Spec: spec}, func(context.Context, int) error { return nil })(t.Context(), 0)
+		err := checkOnceListening(activate.Instance{Spec: spec}, func(context.Context, int) error { return nil })(t.Context(), 0)
 		if errors.As(err, &notListeningError{}) != ofImage {
 			t.Errorf("of the image: %t; %v", ofImage, err)
 		}

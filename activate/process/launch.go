@@ -25,7 +25,7 @@ func (m *Module) Launch(ctx context.Context, in activate.Instance) error {
 	return err
 }
 
-// Launched returns what has become of the last Launch. ok is false if there was none since Stop.
+// Launched returns the status of the process from the last Launch. ok is false if there was no Launch since Stop.
 func (m *Module) Launched(ctx context.Context, in activate.Instance) (_ activate.Running, ok bool, err error) {
 	attempts, err := m.attempts(ctx, in)
 	if err != nil || len(attempts) == 0 {

@@ -21,22 +21,22 @@ import (
 // layerUserFile, in LayerDir, has the id of the instance that used the layer last.
 const layerUserFile = "instance"
 
-// agentLayer returns the directory for the files that cover those of the image. It is made anew for each start. For a container
+// generatedFilesLayerDir returns the directory for the files that cover those of the image. It is made anew for each start. For a container
 // it is a lower layer, and for a process the writable layer itself.
-func agentLayer(in activate.Instance) string {
+func generatedFilesLayerDir(in activate.Instance) string {
 	if isContainer(in) {
 		return filepath.Join(workOf(in), "agent")
 	}
 	return filepath.Join(workOf(in), "upper")
 }
 
-// takeLayer waits until no other instance uses the layer, because two overlays on one upper directory would damage it. The gates
-// of State stop the earlier instance first, but do not cover a process that State has forgotten.
-func (m *Module) takeLayer(ctx context.Context, in activate.Instance) error {
+// waitForLayer waits until no other instance uses the layer, because two overlays on one upper directory would damage it. The cluster normally stops
+// the earlier instance first, but not a process that State has forgotten.
+func (m *Module) waitForLayer(ctx context.Context, in activate.Instance) error {
 	if in.LayerDir == "" {
 		return nil
 	}
-	last, _ := os.ReadFile(filepath.Join(in.LayerDir, layerUserFile)) // a new layer has none
+	last, _ := os.ReadFile(filepath.Join(in.LayerDir, layerUserFile)) // a new layer has no such file
 	if len(last) == 0 || string(last) == in.ID {
 		return nil
 	}
@@ -61,25 +61,25 @@ func (m *Module) takeLayer(ctx context.Context, in activate.Instance) error {
 	return nil
 }
 
-// furnishLayer adds /.dockerenv, and makes the lasting layer and the copies of files unless they exist.
-func furnishLayer(in activate.Instance, c image.Config, files *rootfs.FS) error {
+// prepareLayer adds /.dockerenv, and creates the persistent writable layer and the copies of writable files unless they exist.
+func prepareLayer(in activate.Instance, c image.Config, files *rootfs.FS) error {
 	if in.Spec.Launch.Container.Layer == "" {
 		return nil
 	}
-	if err := os.WriteFile(filepath.Join(agentLayer(in), ".dockerenv"), nil, 0o755); err != nil {
+	if err := os.WriteFile(filepath.Join(generatedFilesLayerDir(in), ".dockerenv"), nil, 0o755); err != nil {
 		return err
 	}
 	if in.LayerDir != "" {
-		if err := makeLastingLayer(in); err != nil {
+		if err := makePersistentLayer(in); err != nil {
 			return fmt.Errorf("make the container's writable layer: %w", err)
 		}
 	}
-	return makeCopies(in, c, files)
+	return copyWritableFiles(in, c, files)
 }
 
-// makeLastingLayer also empties the layer while a volume is new. Such a volume is reset after a first start that was cut off, and
+// makePersistentLayer also empties the layer while a volume is new. Such a volume is reset after a first start that was cut off, and
 // the layer must not tell the entry point that the volume has been initialised.
-func makeLastingLayer(in activate.Instance) error {
+func makePersistentLayer(in activate.Instance) error {
 	hasNewVolume := false
 	err := eachNewVolume(in, func(firststart.Volume, firststart.Note) error {
 		hasNewVolume = true

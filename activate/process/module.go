@@ -155,7 +155,7 @@ func (m *Module) spec(in activate.Instance) (keeper.Spec, error) {
 		return keeper.Spec{}, err
 	}
 	dir := workDir(in)
-	if fi, err := os.Stat(forAgent(in, dir)); root == nil && filepath.Clean(dir) != in.StateDir && (err != nil || !fi.IsDir()) { // Start makes StateDir
+	if fi, err := os.Stat(hostPathInClosure(in, dir)); root == nil && filepath.Clean(dir) != in.StateDir && (err != nil || !fi.IsDir()) { // Start makes StateDir
 		return keeper.Spec{}, fmt.Errorf("working directory %q: %w", dir, cmp.Or(err, errors.New("not a directory")))
 	}
 	ports, err := ownPorts(in.Spec)
@@ -166,12 +166,12 @@ func (m *Module) spec(in activate.Instance) (keeper.Spec, error) {
 	if in.Spec.Floating || in.Spec.Launch.Sockets != "" {
 		own = in.Spec.Ports
 	}
-	return asContainer(in, keeper.Spec{
+	return addContainerSpec(in, keeper.Spec{
 		Ports: own, Sockets: in.Spec.Sockets, Host: in.Spec.Host, ID: start, Argv: append(argv, in.Spec.Args...), Env: env, Dir: inCopy(in, dir), User: id.user,
 		LogDir: in.LogDir, LogName: in.LogName(), Notify: notify, Grace: in.Spec.StopGrace(), Launch: in.Spec.Launch, Leased: in.Exclusive, Watchdog: in.Spec.Watchdog,
 		System: in.System, Service: in.Service, Instance: in.ID, OwnNetwork: hasGateway(in), Closed: in.Spec.Closed, ServicesOnly: in.Spec.ServicesOnly, Floating: in.Spec.Floating, NotifyAccess: access,
 		Reserved: in.Spec.Needs[state.AttrMemory] / needsUnit, Database: isDatabase,
-		Limits: limits(in), Tmp: privateTmp(in, id, m.keeper.Home()), Root: root, Closures: closures(in), Own: ports, Names: namesOf(in, id),
+		Limits: limits(in), Tmp: privateTmp(in, id, m.keeper.Home()), Root: root, Closures: nixClosureDirs(in), Own: ports, Names: hostsFileSystem(in, id),
 	})
 }
 

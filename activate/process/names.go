@@ -12,9 +12,9 @@ import (
 
 const nscdSocket = "/var/run/nscd/socket"
 
-// namesOf returns the system whose names are in the instance's /etc/hosts; "": it has the machine's file. Names need a mount
-// namespace. A program that may mount for the machine, or edit its hosts file, gets none for their sake alone.
-func namesOf(in activate.Instance, id identity) string {
+// hostsFileSystem returns the system whose service names go into the instance's /etc/hosts, or "" if it uses the machine's file. An own file needs a
+// mount namespace, which is not created just for that if the program may change the machine's mounts or hosts file.
+func hostsFileSystem(in activate.Instance, id identity) string {
 	l := in.Spec.Launch
 	switch {
 	case id.user == nil:
@@ -30,11 +30,11 @@ func namesOf(in activate.Instance, id identity) string {
 // bypassNSCD keeps glibc from asking nscd for hosts, which would answer from the machine's file. glibc does not ask while
 // LOCALDOMAIN is set. Hiding the socket would also take away the users that only nscd knows.
 func bypassNSCD(env map[string]string, in activate.Instance, id identity) {
-	if in.Spec.Launch.Image || namesOf(in, id) == "" {
+	if in.Spec.Launch.Image || hostsFileSystem(in, id) == "" {
 		return
 	}
 	if _, err := os.Stat(nscdSocket); err == nil {
-		conf, _ := os.ReadFile("/etc/resolv.conf") // glibc does without both
+		conf, _ := os.ReadFile("/etc/resolv.conf") // glibc also tolerates a missing resolv.conf or host name
 		hostname, _ := os.Hostname()
 		env["LOCALDOMAIN"] = hosts.SearchDomains(string(conf), hostname)
 	}

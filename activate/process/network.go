@@ -10,8 +10,8 @@ import (
 	"github.com/isonomia-mesh/isonomia/internal/net/routing"
 )
 
-// numbersInside returns Launch.Own for all ports of a container. Without to, it listens on the port's own number.
-func numbersInside(s activate.Spec) string {
+// containerPortNumbers returns Launch.Own for all ports of a container. A port without the attribute "to" keeps its own number inside.
+func containerPortNumbers(s activate.Spec) string {
 	var all []string
 	for _, name := range sortedPorts(s) {
 		all = append(all, fmt.Sprintf("%s=%d", name, asToldTo(s, name)))
@@ -19,8 +19,8 @@ func numbersInside(s activate.Spec) string {
 	return strings.Join(all, " ")
 }
 
-// inItsNetwork returns a probe that calls f where the instance listens, with the host and the ports that it has there.
-func inItsNetwork(in activate.Instance, f func(context.Context, activate.Spec) error) probe {
+// probeInInstanceNetwork returns a probe that calls f where the instance listens, with the host and the ports that it has there.
+func probeInInstanceNetwork(in activate.Instance, f func(context.Context, activate.Spec) error) probe {
 	s := in.Spec
 	if !hasGateway(in) {
 		return func(ctx context.Context, _ int) error { return f(ctx, s) }

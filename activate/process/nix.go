@@ -12,18 +12,18 @@ import (
 	"github.com/isonomia-mesh/isonomia/internal/nix/storepath"
 )
 
-// closures returns the directories that an instance sees at /nix/store.
-func closures(in activate.Instance) []string {
+// nixClosureDirs returns the directories that an instance sees at /nix/store.
+func nixClosureDirs(in activate.Instance) []string {
 	if !in.Spec.Launch.Nix {
 		return nil
 	}
 	return confine.Closures(append(slices.Collect(maps.Values(in.Uses)), in.Package)...)
 }
 
-// forAgent returns where the agent finds a path that the instance may see in a closure.
-func forAgent(in activate.Instance, path string) string {
+// hostPathInClosure maps a /nix/store path, as the instance sees it, to the path at which the agent finds the file.
+func hostPathInClosure(in activate.Instance, path string) string {
 	if rest, ok := strings.CutPrefix(path, storepath.Dir+"/"); ok {
-		for _, dir := range closures(in) {
+		for _, dir := range nixClosureDirs(in) {
 			if _, err := os.Lstat(filepath.Join(dir, rest)); err == nil {
 				return filepath.Join(dir, rest)
 			}
@@ -36,10 +36,10 @@ func forAgent(in activate.Instance, path string) string {
 func resolveInClosures(in activate.Instance, argv, env []string) ([]string, error) {
 	dirs := filepath.SplitList(lookup(env, "PATH"))
 	for i, dir := range dirs {
-		dirs[i] = forAgent(in, dir)
+		dirs[i] = hostPathInClosure(in, dir)
 	}
 	if len(argv) > 0 {
-		argv = append([]string{forAgent(in, argv[0])}, argv[1:]...)
+		argv = append([]string{hostPathInClosure(in, argv[0])}, argv[1:]...)
 	}
 	argv, err := resolveFilled(in, argv, []string{"PATH=" + strings.Join(dirs, ":")})
 	if err != nil {

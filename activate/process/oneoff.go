@@ -16,20 +16,20 @@ import (
 	"github.com/isonomia-mesh/isonomia/model/state"
 )
 
-// OneOffs starts the instances of isonomia run. Their main program is idle, and the command runs Beside it. So the keeper
-// builds them like any other, and the command's streams pass neither the keeper nor a log.
+// OneOffs starts the instances of "isonomia run". Their main program only sleeps, and the user's command runs next to it (see Beside). So the keeper
+// sets them up like any other instance, and the command's input and output bypass the keeper and the logs.
 type OneOffs struct{ programs *Module }
 
-// NewOneOffs makes them invisible to all modules.
+// NewOneOffs returns a OneOffs whose instances no other module sees.
 func NewOneOffs(k *keeper.Client, log *slog.Logger) OneOffs {
 	return OneOffs{NewFor(keeper.OneOffModule, k, log)}
 }
 
-// OneOff is such an instance.
+// OneOff is a running instance that OneOffs has started.
 type OneOff struct {
 	PID        int
 	Given      *Environment
-	Entrypoint []string // of its image, unless the model leaves that out
+	Entrypoint []string // the image's entry point, unless the model disables it
 }
 
 // StartID returns the keeper's id for an instance.
@@ -45,7 +45,7 @@ func (o OneOffs) Start(ctx context.Context, in activate.Instance) (out OneOff, e
 	if err != nil {
 		return out, err
 	}
-	if err := makeIdle(in, &spec); err != nil {
+	if err := replaceCommandWithSleep(in, &spec); err != nil {
 		return out, err
 	}
 	if in.Spec.Launch.Image && !in.Spec.Launch.Bare {
@@ -63,7 +63,7 @@ func (o OneOffs) Start(ctx context.Context, in activate.Instance) (out OneOff, e
 		return out, err
 	}
 	loadImageProfile(in)
-	ctx, cancel := withinLaunch(context.WithoutCancel(ctx), in) // Stop would miss a launch that is under way
+	ctx, cancel := withinLaunch(context.WithoutCancel(ctx), in) // not cancellable, because Stop would miss a launch that is in progress
 	defer cancel()
 	st, err := o.programs.keeper.Start(ctx, spec)
 	if err != nil {
@@ -74,7 +74,7 @@ func (o OneOffs) Start(ctx context.Context, in activate.Instance) (out OneOff, e
 	return out, err
 }
 
-// withoutClients takes away the sockets and the name that belong to the instances that serve.
+// withoutClients removes the sockets, ports and host name, so that no client reaches a one-off instance.
 func withoutClients(in activate.Instance) activate.Instance {
 	s, l := &in.Spec, &in.Spec.Launch
 	s.Sockets, s.Closed, s.Watchdog = nil, nil, 0
@@ -89,11 +89,11 @@ func withoutClients(in activate.Instance) activate.Instance {
 }
 
 const (
-	idlePath    = "/.isonomia-idle" // of this program in an image that has no sleep
-	idleSeconds = math.MaxInt32
+	sleepBinaryPath = "/.isonomia-idle" // where this binary is mounted in an image that has no sleep program
+	idleSeconds     = math.MaxInt32
 )
 
-func makeIdle(in activate.Instance, spec *keeper.Spec) (err error) {
+func replaceCommandWithSleep(in activate.Instance, spec *keeper.Spec) (err error) {
 	sleep := []string{"sleep", strconv.Itoa(idleSeconds)}
 	if spec.Argv, err = find(in, sleep, []string{"PATH=" + defaultPath}); err == nil || spec.Root == nil {
 		return err
@@ -102,31 +102,31 @@ func makeIdle(in activate.Instance, spec *keeper.Spec) (err error) {
 	if !oci.RunsAnywhere(self) {
 		return fmt.Errorf("the image has no program sleep, and %s cannot be used in its place: that file must be statically linked, and executable for all users", self)
 	}
-	spec.Argv, spec.Root.Binds = []string{idlePath}, append(spec.Root.Binds, confine.Bind{From: self, At: idlePath, ReadOnly: true})
+	spec.Argv, spec.Root.Binds = []string{sleepBinaryPath}, append(spec.Root.Binds, confine.Bind{From: self, At: sleepBinaryPath, ReadOnly: true})
 	return nil
 }
 
 func init() {
-	if len(os.Args) == 1 && os.Args[0] == idlePath {
+	if len(os.Args) == 1 && os.Args[0] == sleepBinaryPath {
 		time.Sleep(idleSeconds * time.Second)
 		os.Exit(0)
 	}
 }
 
-// noGrace is the shortest grace time: as process 1, sleep ignores SIGTERM.
-const noGrace = time.Millisecond
+// minimalStopGrace is the shortest grace time: as process 1, sleep ignores SIGTERM.
+const minimalStopGrace = time.Millisecond
 
 // Stop kills what is left of an instance, and removes its files.
 func (o OneOffs) Stop(ctx context.Context, in activate.Instance) error {
-	in.Spec.Grace = noGrace
+	in.Spec.Grace = minimalStopGrace
 	return o.programs.Stop(ctx, in)
 }
 
-// Sweep kills the instances of an earlier agent.
+// Sweep kills the one-off instances that an earlier agent process has left.
 func (o OneOffs) Sweep(ctx context.Context) error {
 	left, err := o.programs.keeper.ListBelow(ctx, o.programs.prefix)
 	if err != nil {
 		return err
 	}
-	return o.programs.end(ctx, activate.Instance{Spec: activate.Spec{Grace: noGrace}}, left)
+	return o.programs.end(ctx, activate.Instance{Spec: activate.Spec{Grace: minimalStopGrace}}, left)
 }

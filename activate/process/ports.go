@@ -58,7 +58,7 @@ func (m *Module) onItsPorts(ctx context.Context, in activate.Instance) (activate
 // fill replaces the port placeholders with ports.
 func fill(in activate.Instance, ports map[string]int) activate.Instance {
 	if isContainer(in) { // it has no placeholders
-		in.Spec.Launch.Own = numbersInside(in.Spec)
+		in.Spec.Launch.Own = containerPortNumbers(in.Spec)
 		in.Spec.Ports = ports
 		return in
 	}

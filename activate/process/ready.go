@@ -48,7 +48,7 @@ func newReadiness(in activate.Instance) (*readiness, error) {
 	h := in.Spec.Health
 	switch {
 	case h == nil && in.Spec.Launch.Sockets != "": // they accept before the program does
-	case h == nil && len(in.Spec.Ports) > 0 && awaitsPorts(in):
+	case h == nil && len(in.Spec.Ports) > 0 && needsOpenPorts(in):
 		r.probe = probeAllPorts(in)
 	case h == nil:
 	default:

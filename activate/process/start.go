@@ -84,7 +84,7 @@ func (m *Module) Arm(ctx context.Context, in activate.Instance) error {
 		err = m.end(ctx, in, slices.DeleteFunc(ended, func(s keeper.Status) bool { return s.State != keeper.Exited }))
 	}
 	if err == nil {
-		err = m.takeLayer(ctx, in)
+		err = m.waitForLayer(ctx, in)
 	}
 	defer lockVolumes(in)()
 	if err == nil {
@@ -114,7 +114,7 @@ func (m *Module) asArmed(ctx context.Context, in activate.Instance) (activate.In
 
 // launch makes the directories, which empties TMPDIR, and has the keeper start spec.
 func (m *Module) launch(ctx context.Context, in activate.Instance, spec keeper.Spec, armed bool) (keeper.Status, error) {
-	if err := m.takeLayer(ctx, in); err != nil {
+	if err := m.waitForLayer(ctx, in); err != nil {
 		return keeper.Status{}, err
 	}
 	select {
@@ -190,8 +190,8 @@ func explain(err error, root *confine.Root) error {
 // await returns nil when the start is ready. If it ends, or is not ready in time, what is left of it is stopped.
 func (m *Module) await(ctx context.Context, in activate.Instance, ready *readiness, st keeper.Status) error {
 	began := time.Now().Add(-st.Age)
-	ready.pid, ready.probe = st.PID, onceListening(in, ready.probe)
-	ready.follow(adviceIn(ctx))
+	ready.pid, ready.probe = st.PID, checkOnceListening(in, ready.probe)
+	ready.follow(adviceFromContext(ctx))
 	waiting, cancel := context.WithCancel(ctx)
 	late := time.NewTimer(max(in.Spec.ReadyWithin()-st.Age, ready.timeout))
 	defer late.Stop()
@@ -248,7 +248,7 @@ func (m *Module) await(ctx context.Context, in activate.Instance, ready *readine
 			}
 			if granted == nil {
 				answer := make(chan time.Duration, 1)
-				helpers.Go(func() { answer <- overtime(waiting, time.Since(began), in.Spec.ReadyWithin()) })
+				helpers.Go(func() { answer <- extraStartTime(waiting, time.Since(began), in.Spec.ReadyWithin()) })
 				granted = answer
 			}
 		case more := <-granted:

@@ -113,7 +113,7 @@ func (m *Module) atRest(ctx context.Context, in activate.Instance) error {
 		return err
 	}
 	defer lockVolumes(in)()
-	return m.resetOwn(ctx, in)
+	return m.resetInterruptedVolumes(ctx, in)
 }
 
 // stopped returns an error if an attempt of the instance runs.

@@ -16,7 +16,7 @@ import (
 	"github.com/isonomia-mesh/isonomia/model/state"
 )
 
-// Image is that of a database server whose programs another module runs.
+// Image is the container image of a database server. Another module runs the programs in it.
 type Image struct {
 	database.Server
 	in    activate.Instance // with the image's defaults
@@ -29,7 +29,7 @@ func OpenImage(in activate.Instance) (*Image, error) {
 	if err != nil {
 		return nil, fmt.Errorf("read the image of %q: %w", in.Service, err)
 	}
-	server, ok := recognise(in)
+	server, ok := recogniseDatabaseServer(in)
 	if _, inside := server.PlaceInVolume(); !ok || !inside {
 		return nil, fmt.Errorf("the data directory %s is not in a writable volume: mount a volume at that directory", cmp.Or(server.DataDir, "of "+in.Service))
 	}
@@ -72,7 +72,7 @@ func (m *Image) Enter(binds ...confine.Bind) func() error {
 		if err := confine.CoverWithMemory(toolsDir); err != nil {
 			return err
 		}
-		root, err := m.furnishTool(id.user)
+		root, err := m.prepareToolRoot(id.user)
 		if err != nil {
 			return fmt.Errorf("prepare the image of %q: %w", m.in.Service, err)
 		}
@@ -86,7 +86,7 @@ func (m *Image) Enter(binds ...confine.Bind) func() error {
 	}
 }
 
-func (m *Image) furnishTool(user *keeper.User) (*confine.Root, error) {
+func (m *Image) prepareToolRoot(user *keeper.User) (*confine.Root, error) {
 	in := m.in
 	in.RunDir, in.LogDir, in.StateDir, in.Spec.StateAt = toolsDir+"/run", toolsDir+"/log", toolsDir+"/state", m.DataDir
 	in.Secrets, in.SecretsDir = nil, ""

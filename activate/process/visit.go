@@ -15,7 +15,7 @@ import (
 
 var _ activate.Visitable = (*Module)(nil)
 
-// Visit implements activate.Visitable. It goes to the socket to which the instance's address leads, so it works before that does.
+// Visit implements activate.Visitable. It connects to the instance's own socket, so it works before the service's address leads there.
 func (m *Module) Visit(ctx context.Context, in activate.Instance, v state.Visit, request bool) (status int, err error) {
 	attempts, err := m.attempts(ctx, in)
 	if err != nil {
@@ -28,8 +28,8 @@ func (m *Module) Visit(ctx context.Context, in activate.Instance, v state.Visit,
 		if in.Spec.Floating {
 			in = fill(in, a.Ports)
 		}
-		err = inItsNetwork(in, func(ctx context.Context, s activate.Spec) (err error) {
-			status, err = visit(ctx, s, v, request)
+		err = probeInInstanceNetwork(in, func(ctx context.Context, s activate.Spec) (err error) {
+			status, err = probeLikeIngress(ctx, s, v, request)
 			return err
 		})(ctx, a.PID)
 		return status, err
@@ -37,7 +37,7 @@ func (m *Module) Visit(ctx context.Context, in activate.Instance, v state.Visit,
 	return 0, activate.ErrNotRunning
 }
 
-func visit(ctx context.Context, s activate.Spec, v state.Visit, request bool) (status int, err error) {
+func probeLikeIngress(ctx context.Context, s activate.Spec, v state.Visit, request bool) (status int, err error) {
 	c, err := dial(ctx, s, v.Port)
 	if err != nil {
 		return 0, activate.UnreachableError{Err: fmt.Errorf("port %q on %s: %w", v.Port, s.Host, shorten(err))}
@@ -53,7 +53,7 @@ func visit(ctx context.Context, s activate.Spec, v state.Visit, request bool) (s
 	}
 	req.URL.Path = v.Path
 	req.Header.Set("User-Agent", probeAgent)
-	asVisitor(req, v)
+	addIngressHeaders(req, v)
 	resp, err := exchange(c, req) //nolint:bodyclose // closing the body would first read all of it
 	if err != nil {
 		return 0, shorten(err)
@@ -61,8 +61,8 @@ func visit(ctx context.Context, s activate.Spec, v state.Visit, request bool) (s
 	return resp.StatusCode, nil
 }
 
-// asVisitor makes a request look as if it had come through the ingress.
-func asVisitor(req *http.Request, v state.Visit) {
+// addIngressHeaders makes a request look as if it had come through the ingress.
+func addIngressHeaders(req *http.Request, v state.Visit) {
 	scheme := "http"
 	if v.HTTPS {
 		scheme = "https"

@@ -48,11 +48,11 @@ func TestHostOfAProbe(t *testing.T) {
 func TestVisit(t *testing.T) {
 	t.Parallel()
 	spec, v := strictSite(t), state.Visit{Port: "http", Host: "shop.test", Path: "/käse", HTTPS: true}
-	if status, err := visit(t.Context(), spec, v, true); status != http.StatusTeapot || err != nil {
+	if status, err := probeLikeIngress(t.Context(), spec, v, true); status != http.StatusTeapot || err != nil {
 		t.Errorf("%d, %v", status, err)
 	}
 	spec.Host = "127.0.0.2" // the site listens on 127.0.0.1 only
-	if _, err := visit(t.Context(), spec, v, false); !errors.As(err, &activate.UnreachableError{}) {
+	if _, err := probeLikeIngress(t.Context(), spec, v, false); !errors.As(err, &activate.UnreachableError{}) {
 		t.Errorf("at another address: %v", err)
 	}
 }

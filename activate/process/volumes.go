@@ -21,7 +21,7 @@ import (
 	"github.com/isonomia-mesh/isonomia/model/state"
 )
 
-// volume is one of an instance, with its place on this node.
+// volume is one of an instance's volumes, with its location on this node.
 type volume struct {
 	state.Bind
 	stored firststart.Volume
@@ -46,16 +46,16 @@ func (v volume) dir() string {
 	return v.stored.Dir()
 }
 
-// furnishVolumes makes and fills the volumes that are new.
-func furnishVolumes(in activate.Instance, c image.Config, files *rootfs.FS, user *keeper.User) (err error) {
+// prepareVolumes makes and fills the volumes that are new.
+func prepareVolumes(in activate.Instance, c image.Config, files *rootfs.FS, user *keeper.User) (err error) {
 	for _, v := range volumesOf(in, c) {
 		if err := v.stored.Check(); err != nil {
 			return err
 		}
 		if v.Shared == "" {
 			err = makeVolume(in, files, v, user)
-		} else if err = seedShared(files, v); err == nil {
-			err = takeShared(in, c, files, v, user)
+		} else if err = seedSharedVolume(files, v); err == nil {
+			err = chownSharedVolume(in, c, files, v, user)
 		}
 		if err != nil {
 			return fmt.Errorf("make the volume %s: %w", v.At, err)
@@ -70,7 +70,7 @@ func makeVolume(in activate.Instance, files *rootfs.FS, v volume, user *keeper.U
 		return err
 	}
 	beside := v.stored.In.Notes() // on the volume's file system, and closed to services
-	defer os.Remove(beside)       // if it is empty
+	defer os.Remove(beside)       // succeeds only if the directory is empty
 	fresh, shift := filepath.Join(beside, "seed"), uint32(0)
 	if isContainer(in) {
 		shift = oci.DiskBase
@@ -85,11 +85,11 @@ func makeVolume(in activate.Instance, files *rootfs.FS, v volume, user *keeper.U
 	if err != nil {
 		return err
 	}
-	return os.Rename(fresh, v.dir()) // whole, or not at all
+	return os.Rename(fresh, v.dir()) // the rename makes the volume appear atomically
 }
 
-// seedShared gives an empty shared volume the image's files. Its directory stays, because others may have mounted it.
-func seedShared(files *rootfs.FS, v volume) error {
+// seedSharedVolume gives an empty shared volume the image's files. Its directory stays, because others may have mounted it.
+func seedSharedVolume(files *rootfs.FS, v volume) error {
 	if v.ReadOnly || v.NoSeed {
 		return nil
 	}
@@ -114,7 +114,7 @@ func seedShared(files *rootfs.FS, v volume) error {
 		return err
 	}
 	if len(entries) == 0 && owner.UID%oci.IDs == 0 && owner.GID%oci.IDs == 0 && info.Mode().Perm() == 0o755 {
-		return nil // a bare mount point says nothing about owners
+		return nil // an empty mount point in the image does not determine the volume's owner
 	}
 	if err := statedir.SyncTree(fresh); err != nil {
 		return err
@@ -133,19 +133,19 @@ func seedShared(files *rootfs.FS, v volume) error {
 	return nil
 }
 
-// takeShared gives the files of a package or an archive to the first program that may write them, and makes the subpath.
-// Whatever the isolation, a shared volume stores owners as containers do.
-func takeShared(in activate.Instance, c image.Config, files *rootfs.FS, v volume, user *keeper.User) error {
+// chownSharedVolume gives files that came from a package or archive to the first program that may write them, and creates the subpath. With any
+// isolation, a shared volume stores owners as containers do.
+func chownSharedVolume(in activate.Instance, c image.Config, files *rootfs.FS, v volume, user *keeper.User) error {
 	var heir keeper.User
 	if isContainer(in) {
 		main, _, err := containerUser(in, c)
 		if err != nil {
 			return err
 		}
-		heir = heirOf(files, v.At, main)
+		heir = volumeOwner(files, v.At, main)
 	}
 	note, err := v.stored.Note()
-	top, _ := statedir.OwnerAt(v.dir()) // Reown meets that error too
+	top, _ := statedir.OwnerAt(v.dir()) // Reown reports the same error
 	if awaitsWriter := note != nil || top != nil && top.UID == volumes.Unowned; err == nil && (!v.ReadOnly || !awaitsWriter) {
 		err = statedir.Reown(v.dir(), func(o statedir.Owner) statedir.Owner {
 			if !isContainer(in) && user.UID != 0 && !isContainerID(o.UID) {

@@ -27,28 +27,28 @@ import (
 
 func isCopiedToLayer(m state.Bind) bool { return m.Writable && m.Package != "" }
 
-func copyPath(in activate.Instance, m state.Bind) string {
+func writableCopyPath(in activate.Instance, m state.Bind) string {
 	return filepath.Join(cmp.Or(in.LayerDir, workOf(in)), "files", fmt.Sprintf("%.16x", sha256.Sum256([]byte(m.At))))
 }
 
-// copyBinds returns the mounts of the copies, which store their owners as volumes do.
-func copyBinds(in activate.Instance) (binds []confine.Bind) {
+// writableCopyBinds returns the mounts of the copies, which store their owners as volumes do.
+func writableCopyBinds(in activate.Instance) (binds []confine.Bind) {
 	for _, m := range in.Spec.Launch.WritableFiles() {
 		if isCopiedToLayer(m) {
-			binds = append(binds, confine.Bind{From: copyPath(in, m), At: m.At, Volume: true})
+			binds = append(binds, confine.Bind{From: writableCopyPath(in, m), At: m.At, Volume: true})
 		}
 	}
 	return binds
 }
 
-func makeCopies(in activate.Instance, c image.Config, files *rootfs.FS) error {
+func copyWritableFiles(in activate.Instance, c image.Config, files *rootfs.FS) error {
 	for _, m := range in.Spec.Launch.WritableFiles() {
-		if _, err := os.Lstat(copyPath(in, m)); !isCopiedToLayer(m) || !errors.Is(err, fs.ErrNotExist) {
+		if _, err := os.Lstat(writableCopyPath(in, m)); !isCopiedToLayer(m) || !errors.Is(err, fs.ErrNotExist) {
 			continue
 		}
 		main, _, err := containerUser(in, c)
 		if err == nil {
-			err = makeCopy(in, m, heirOf(files, m.At, main))
+			err = makeCopy(in, m, volumeOwner(files, m.At, main))
 		}
 		if err != nil {
 			return fmt.Errorf("copy the file for the mount %s: %w", m.At, err)
@@ -57,7 +57,7 @@ func makeCopies(in activate.Instance, c image.Config, files *rootfs.FS) error {
 	return nil
 }
 
-// makeCopy gives the copy the time of its source, by which ChangedFiles sees that it is untouched.
+// makeCopy copies a package's file with its modification time, from which ChangedFiles can tell that the copy is unchanged.
 func makeCopy(in activate.Instance, m state.Bind, owner keeper.User) error {
 	source, err := os.OpenInRoot(in.Uses[m.Package], m.Subpath)
 	if err != nil {
@@ -68,7 +68,7 @@ func makeCopy(in activate.Instance, m state.Bind, owner keeper.User) error {
 	if err != nil {
 		return err
 	}
-	to := copyPath(in, m)
+	to := writableCopyPath(in, m)
 	if err := os.MkdirAll(filepath.Dir(to), 0o700); err != nil {
 		return err
 	}
@@ -82,7 +82,7 @@ func makeCopy(in activate.Instance, m state.Bind, owner keeper.User) error {
 // ChangedFiles returns the paths of the writable mounts whose content the container has changed.
 func ChangedFiles(in activate.Instance) (paths []string) {
 	for _, m := range in.Spec.Launch.WritableFiles() {
-		if isCopiedToLayer(m) && differsFromFile(copyPath(in, m), filepath.Join(in.Uses[m.Package], m.Subpath)) ||
+		if isCopiedToLayer(m) && differsFromFile(writableCopyPath(in, m), filepath.Join(in.Uses[m.Package], m.Subpath)) ||
 			m.File != "" && differsFromText(filepath.Join(in.FilesDir(), m.File), in.Spec.Files[m.File]) {
 			paths = append(paths, m.At)
 		}
@@ -90,8 +90,8 @@ func ChangedFiles(in activate.Instance) (paths []string) {
 	return paths
 }
 
-// maxCompared bounds what a status reads. A larger file counts as changed once it has been written to.
-const maxCompared = 1 << 20
+// maxComparedBytes limits how much of a file a status request reads. A larger file counts as changed once it has been written to.
+const maxComparedBytes = 1 << 20
 
 func differsFromFile(copied, source string) bool {
 	now, missing := os.Lstat(copied)
@@ -99,7 +99,7 @@ func differsFromFile(copied, source string) bool {
 	switch {
 	case missing != nil || err != nil || now.Size() == original.Size() && now.ModTime().Equal(original.ModTime()):
 		return false
-	case now.Size() != original.Size() || original.Size() > maxCompared:
+	case now.Size() != original.Size() || original.Size() > maxComparedBytes:
 		return true
 	}
 	text, err := os.ReadFile(source)

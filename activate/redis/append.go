@@ -103,7 +103,7 @@ func lastWrite(parts []fs.DirEntry, file string) (last time.Time) {
 // package does not ask for may be stale, because earlier releases left it behind. It counts unless a save began after its last write.
 func currentLog(dir string, w wishes) (current *appendLog, err error) {
 	logs, err := logsIn(dir)
-	newest := headerOf(dir).began.Add(-time.Second) // the times of files lag behind the clock
+	newest := readHeaderInDir(dir).began.Add(-time.Second) // the times of files lag behind the clock
 	for log, last := range logs {
 		if w.appendOnly && log == w.log {
 			return &log, err
@@ -171,7 +171,7 @@ func (c *conn) beginAppending(ctx context.Context) error {
 
 // gather saves the data of a killed server's append-only file into the RDB file.
 func gather(ctx context.Context, in activate.Instance) error {
-	s := scratch{in, lastWishes(in), statedir.Place(in.StateDir).Live()}
+	s := scratchServer{in, lastWishes(in), statedir.Place(in.StateDir).Live()}
 	log, err := currentLog(s.dir, s.w)
 	if err != nil {
 		return err
@@ -180,7 +180,7 @@ func gather(ctx context.Context, in activate.Instance) error {
 }
 
 // convert makes the RDB file of log, unless that is nil, and removes all append-only files.
-func (s scratch) convert(ctx context.Context, log *appendLog) error {
+func (s scratchServer) convert(ctx context.Context, log *appendLog) error {
 	if log != nil {
 		if _, err := s.load(ctx, log.resume()+"auto-aof-rewrite-percentage 0\n", func(c *conn) error { return c.saved(ctx, "SAVE", true) }); err != nil {
 			return fmt.Errorf("save the append-only file of %q: %w", s.in.Service, err)

@@ -17,8 +17,8 @@ import (
 )
 
 const (
-	maxIncludes  = 256     // files, each counted as often as it is included
-	maxAllConfig = 4 << 20 // bytes of them together
+	maxIncludes         = 256     // included files; a file counts each time it is included
+	maxTotalConfigBytes = 4 << 20 // total size of all configuration files
 )
 
 // directive is a line of a configuration.
@@ -30,7 +30,7 @@ type directive struct {
 	line int
 }
 
-func (d directive) place() string { return fmt.Sprintf("%s:%d", d.file, d.line) }
+func (d directive) fileAndLine() string { return fmt.Sprintf("%s:%d", d.file, d.line) }
 
 var (
 	wordPattern   = regexp.MustCompile(`([^\s"']*)(?:"((?:\\.|[^"\\])*)"|'((?:\\'|[^'])*)')|(\S+)`)
@@ -59,9 +59,9 @@ func unescape(sequence string) string {
 	return sequence[1:]
 }
 
-// directivesOf returns the package's configuration, with each include replaced by the files that it names. A *.conf
+// readPackageConfig returns the package's configuration, with each include replaced by the files that it names. A *.conf
 // file that another one includes counts only there.
-func directivesOf(in activate.Instance) (all []directive, err error) {
+func readPackageConfig(in activate.Instance) (all []directive, err error) {
 	files, err := registry.PackageFiles(in, ".conf", maxConfig)
 	if err != nil {
 		return nil, err
@@ -91,18 +91,18 @@ func (r *configReader) read(path string) (all []directive, err error) {
 	if err != nil {
 		return nil, fmt.Errorf("read its configuration %q: %w", path, err)
 	}
-	if r.bytes += len(text); r.bytes > maxAllConfig || len(r.included) > maxIncludes {
-		return nil, fmt.Errorf("the Redis configuration has more than %d includes or %d bytes: does %s include itself?", maxIncludes, maxAllConfig, filepath.Base(path))
+	if r.bytes += len(text); r.bytes > maxTotalConfigBytes || len(r.included) > maxIncludes {
+		return nil, fmt.Errorf("the Redis configuration has more than %d includes or %d bytes: does %s include itself?", maxIncludes, maxTotalConfigBytes, filepath.Base(path))
 	}
 	for _, d := range parseConfig(strings.TrimPrefix(path, r.in.Package+"/"), text) {
 		if d.name != "include" || len(d.args) != 1 {
 			all = append(all, d)
 			continue
 		}
-		paths := []string{inPackage(r.in, d.args[0])}
+		paths := []string{resolveConfigPath(r.in, d.args[0])}
 		if strings.ContainsAny(d.args[0], "*?[") {
 			if paths, err = filepath.Glob(paths[0]); err != nil {
-				return nil, fmt.Errorf("%s: %w", d.place(), err)
+				return nil, fmt.Errorf("%s: %w", d.fileAndLine(), err)
 			}
 		}
 		for _, path := range paths {
@@ -117,8 +117,7 @@ func (r *configReader) read(path string) (all []directive, err error) {
 	return all, nil
 }
 
-// inPackage resolves a path of the configuration.
-func inPackage(in activate.Instance, path string) string {
+func resolveConfigPath(in activate.Instance, path string) string {
 	if filepath.IsAbs(path) {
 		return filepath.Clean(path)
 	}
@@ -137,24 +136,24 @@ func readConfigFile(in activate.Instance, path string) (string, error) {
 		return "", err
 	}
 	defer f.Close()
-	opened, err := os.Readlink(fdPath(f)) // a link on the way may have changed
+	opened, err := os.Readlink(fdPath(f)) // a symlink in the path may have changed since it was resolved
 	switch {
 	case err != nil:
 		return "", err
-	case os.Geteuid() == 0 && !in.Spec.MayBeRoot && !strings.HasPrefix(opened, statedir.RealPath(in.Package)+"/") && (fi.Mode()&0o004 == 0 || !passable(opened)):
+	case os.Geteuid() == 0 && !in.Spec.MayBeRoot && !strings.HasPrefix(opened, statedir.RealPath(in.Package)+"/") && (fi.Mode()&0o004 == 0 || !isWorldTraversable(opened)):
 		return "", errors.New("the file is not in the package, and is not readable by all users: put the file into the package")
 	case fi.Size() > maxConfig:
 		return "", fmt.Errorf("the file has more than %d bytes", maxConfig)
 	}
-	b, err := io.ReadAll(io.LimitReader(f, fi.Size())) // so nothing comes of /proc
+	b, err := io.ReadAll(io.LimitReader(f, fi.Size())) // files in /proc have size 0, so nothing is read from them
 	return string(b), err
 }
 
-// passable reports whether everybody may pass the directories above a path.
-func passable(path string) bool {
+// isWorldTraversable reports whether all users may traverse the directories above path.
+func isWorldTraversable(path string) bool {
 	dir := filepath.Dir(path)
 	fi, err := os.Lstat(dir)
-	return err == nil && fi.IsDir() && fi.Mode()&0o001 != 0 && (dir == path || passable(dir))
+	return err == nil && fi.IsDir() && fi.Mode()&0o001 != 0 && (dir == path || isWorldTraversable(dir))
 }
 
 func fdPath(f *os.File) string { return fmt.Sprintf("/proc/self/fd/%d", f.Fd()) }

@@ -13,12 +13,12 @@ import (
 	"github.com/isonomia-mesh/isonomia/model/types"
 )
 
-// header is what an RDB file says before its first key. What it does not say is zero.
-type header struct {
-	server string    // that wrote it, as "redis 7.0.15"
-	began  time.Time // its save, to the second
+// rdbHeader holds the metadata that precedes the first key of an RDB file. Fields that the file lacks are zero.
+type rdbHeader struct {
+	server string    // the server that wrote the file, such as "redis 7.0.15"
+	began  time.Time // when the save began, to the second
 	memory int64     // bytes that the server used
-	keys   int64     // of the first database that has any
+	keys   int64     // number of keys in the first non-empty database
 }
 
 // The parts of an RDB file's beginning.
@@ -29,35 +29,35 @@ const (
 	opKeyCount = 0xfb
 	opDatabase = 0xfe
 
-	maxHeader = 1 << 20 // bytes
+	maxHeaderBytes = 1 << 20
 )
 
-// headerOf returns the header of the dataset in dir. Damage is for examine to find.
-func headerOf(dir string) header {
+// readHeaderInDir returns the header of the RDB file in dir. It ignores damage, which examine reports.
+func readHeaderInDir(dir string) rdbHeader {
 	f, _, err := statedir.Open(filepath.Join(dir, rdbFile))
 	if err != nil {
-		return header{}
+		return rdbHeader{}
 	}
 	defer f.Close()
 	return readHeader(f)
 }
 
-// readHeader reads up to the first thing that it does not know.
-func readHeader(from io.Reader) (h header) {
-	r := &rdbReader{in: bufio.NewReader(io.LimitReader(from, maxHeader))}
-	r.take(magicSize)
-	for !r.lost {
-		switch r.take(1)[0] {
+// readHeader parses an RDB header, and stops at the first unknown opcode.
+func readHeader(from io.Reader) (h rdbHeader) {
+	r := &rdbReader{in: bufio.NewReader(io.LimitReader(from, maxHeaderBytes))}
+	r.readBytes(magicSize)
+	for !r.failed {
+		switch r.readBytes(1)[0] {
 		case opField:
-			if name, value := r.text(), r.text(); !r.lost {
+			if name, value := r.readString(), r.readString(); !r.failed {
 				h.set(name, value)
 			}
 		case opFunction:
-			r.text()
+			r.readString()
 		case opDatabase:
-			r.length(r.take(1)[0])
+			r.readLength(r.readBytes(1)[0])
 		case opKeyCount:
-			h.keys = int64(r.length(r.take(1)[0]))
+			h.keys = int64(r.readLength(r.readBytes(1)[0]))
 			return h
 		default:
 			return h
@@ -66,7 +66,7 @@ func readHeader(from io.Reader) (h header) {
 	return h
 }
 
-func (h *header) set(name, value string) {
+func (h *rdbHeader) set(name, value string) {
 	n, _ := strconv.ParseInt(value, 10, 64)
 	switch name {
 	case "redis-ver", "valkey-ver":
@@ -79,37 +79,37 @@ func (h *header) set(name, value string) {
 }
 
 type rdbReader struct {
-	in   *bufio.Reader
-	lost bool // the input has ended, or has an encoding that is not known here
+	in     *bufio.Reader
+	failed bool // the input has ended, or has an encoding that is not known here
 }
 
-func (r *rdbReader) take(n uint32) []byte {
-	b := make([]byte, min(n, maxHeader))
+func (r *rdbReader) readBytes(n uint32) []byte {
+	b := make([]byte, min(n, maxHeaderBytes))
 	if _, err := io.ReadFull(r.in, b); err != nil {
-		r.lost = true
+		r.failed = true
 	}
 	return b
 }
 
-// length reads a number of 6, 14 or 32 bits. The two high bits of its first byte say which.
-func (r *rdbReader) length(first byte) uint32 {
+// readLength reads a number of 6, 14 or 32 bits. The two high bits of its first byte say which.
+func (r *rdbReader) readLength(first byte) uint32 {
 	switch {
 	case first < 0x40:
 		return uint32(first)
 	case first < 0x80:
-		return uint32(first&0x3f)<<8 | uint32(r.take(1)[0])
+		return uint32(first&0x3f)<<8 | uint32(r.readBytes(1)[0])
 	case first == 0x80:
-		return binary.BigEndian.Uint32(r.take(4))
+		return binary.BigEndian.Uint32(r.readBytes(4))
 	}
-	r.lost = true
+	r.failed = true
 	return 0
 }
 
-// text reads a string, which may be stored as an integer of 1, 2 or 4 bytes. None of interest is negative.
-func (r *rdbReader) text() string {
-	first := r.take(1)[0]
+// readString reads a string, which may be stored as an integer of 1, 2 or 4 bytes. None of interest is negative.
+func (r *rdbReader) readString() string {
+	first := r.readBytes(1)[0]
 	if first < 0xc0 || first > 0xc2 {
-		return string(r.take(r.length(first)))
+		return string(r.readBytes(r.readLength(first)))
 	}
-	return strconv.FormatUint(uint64(binary.LittleEndian.Uint32(append(r.take(1<<(first&3)), 0, 0, 0))), 10)
+	return strconv.FormatUint(uint64(binary.LittleEndian.Uint32(append(r.readBytes(1<<(first&3)), 0, 0, 0))), 10)
 }

@@ -16,7 +16,7 @@ import (
 	"github.com/isonomia-mesh/isonomia/activate/statedir"
 )
 
-// Load puts the payload's dataset in the place of the state, once a scratch server has read it.
+// Load replaces the service's data with the payload's dataset, after a temporary server has read the dataset successfully.
 func (m *Module) Load(ctx context.Context, in activate.Instance, p activate.Payload) error {
 	return m.load(ctx, in, p, func(dir string) error { return statedir.Take(p.Dir, dir) })
 }
@@ -27,9 +27,9 @@ func (m *Module) load(ctx context.Context, in activate.Instance, p activate.Payl
 		return activate.Untried(err)
 	}
 	return m.Directory.Load(in, p, true, fill, func(dir string) (map[string]string, error) {
-		s := scratch{in, w, dir}
+		s := scratchServer{in, w, dir}
 		if p.Facts == nil {
-			if err := s.normalize(ctx); err != nil {
+			if err := s.convertImportToRDB(ctx); err != nil {
 				return nil, err
 			}
 		}
@@ -37,12 +37,12 @@ func (m *Module) load(ctx context.Context, in activate.Instance, p activate.Payl
 		if err != nil {
 			return nil, err
 		}
-		return facts, s.try(ctx)
+		return facts, s.verifyDataset(ctx)
 	})
 }
 
-// normalize makes one RDB file of an imported copy of a server's directory, which may have other names and an append-only file.
-func (s scratch) normalize(ctx context.Context) error {
+// convertImportToRDB makes one RDB file of an imported copy of a server's directory, which may have other names and an append-only file.
+func (s scratchServer) convertImportToRDB(ctx context.Context) error {
 	files := os.DirFS(s.dir)
 	name := s.w.dataset
 	if all, _ := fs.Glob(files, "*.rdb"); len(all) == 1 && !isFile(s.dir, name) && !strings.HasPrefix(all[0], tempPrefix) {
@@ -68,9 +68,9 @@ func isFile(dir, name string) bool {
 	return err == nil && fi.Mode().IsRegular() && filepath.Base(name) == name
 }
 
-// try has a server read the dataset and the users, and compares the number of keys.
-func (s scratch) try(ctx context.Context) error {
-	h := headerOf(s.dir)
+// verifyDataset has a temporary server load the dataset and the ACL users, and compares the number of keys.
+func (s scratchServer) verifyDataset(ctx context.Context) error {
+	h := readHeaderInDir(s.dir)
 	if free := confine.AvailableMemory(); h.memory > free {
 		return fmt.Errorf("%w: the dataset needs %d MiB of memory, and %d MiB are free", activate.ErrUntried, h.memory>>20, free>>20)
 	}
@@ -87,7 +87,7 @@ func (s scratch) try(ctx context.Context) error {
 	if err != nil && h.server != "" && !errors.Is(err, activate.ErrUntried) {
 		return fmt.Errorf("%w (the dataset was written by %s; the setting redisPrograms chooses the server)", err, h.server)
 	}
-	if keys, told := keysRead(log); told && keys < h.keys {
+	if keys, told := loadedKeysFromLog(log); told && keys < h.keys {
 		return fmt.Errorf("the Redis server found %d keys, but the dataset should have at least %d", keys, h.keys)
 	}
 	return err
@@ -95,9 +95,9 @@ func (s scratch) try(ctx context.Context) error {
 
 var countPattern = regexp.MustCompile(`\d+`)
 
-// keysRead returns how many keys a server has loaded, or dropped as expired. INFO does not count the hashes whose fields have
+// loadedKeysFromLog returns how many keys a server has loaded, or dropped as expired. INFO does not count the hashes whose fields have
 // all expired, and the log does.
-func keysRead(log string) (keys int64, told bool) {
+func loadedKeysFromLog(log string) (keys int64, told bool) {
 	_, rest, told := strings.Cut(log, "Done loading RDB")
 	line, _, _ := strings.Cut(rest, "\n")
 	for _, count := range countPattern.FindAllString(line, -1) {

@@ -10,14 +10,14 @@ import (
 	"github.com/isonomia-mesh/isonomia/model/types"
 )
 
-// The endings of programs' names, after the product.
+// Suffixes of the program names, which follow "redis" or "valkey".
 const (
-	serverProgram = "-server"
-	clientProgram = "-cli"
+	serverProgramSuffix = "-server"
+	clientProgramSuffix = "-cli"
 )
 
-// find returns the path of Redis's program or else Valkey's. Either in redisPrograms comes before the machine's.
-func find(program string, settings map[string]string) (string, error) {
+// findProgram returns the path of the Redis program, or else Valkey's. The directory in the setting redisPrograms is preferred to the machine's.
+func findProgram(program string, settings map[string]string) (string, error) {
 	dir := types.RedisPrograms.In(settings)
 	redis, err := runner.Find(types.ProductRedis+program, dir)
 	valkey, noValkey := runner.Find(types.ProductValkey+program, dir)
@@ -34,7 +34,7 @@ func find(program string, settings map[string]string) (string, error) {
 // version returns the server's product and version, as "valkey 9.0.3"; "" if it does not tell them. The model chooses the
 // program, so it runs as user.
 func version(ctx context.Context, settings map[string]string, user *runner.User) (string, error) {
-	server, err := find(serverProgram, settings)
+	server, err := findProgram(serverProgramSuffix, settings)
 	if err != nil {
 		return "", err
 	}
@@ -51,6 +51,6 @@ func version(ctx context.Context, settings map[string]string, user *runner.User)
 
 // Available returns an error if neither Redis nor Valkey is installed. It ignores the directories that a service's settings name.
 func Available() error {
-	_, err := find(serverProgram, nil)
+	_, err := findProgram(serverProgramSuffix, nil)
 	return err
 }

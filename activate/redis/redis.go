@@ -82,7 +82,7 @@ func address(in activate.Instance) (string, error) {
 
 // program returns the instance as a process, whose StateDir is only the live state.
 func program(in activate.Instance) (activate.Instance, error) {
-	server, err := find(serverProgram, in.Settings)
+	server, err := findProgram(serverProgramSuffix, in.Settings)
 	if err != nil {
 		return in, err
 	}
@@ -466,7 +466,7 @@ func (m *Module) Dump(ctx context.Context, in activate.Instance, dir string, fin
 	if err != nil {
 		return p, err
 	}
-	if p.Left, p.Server = left, headerOf(dir).server; p.Server == "" { // no server has saved it yet
+	if p.Left, p.Server = left, readHeaderInDir(dir).server; p.Server == "" { // no server has saved it yet
 		p.Server, _ = version(ctx, in.Settings, runner.Nobody()) // a stopped state needs no program
 	}
 	return p, nil

@@ -18,20 +18,20 @@ import (
 )
 
 const (
-	scratchSocket = "temp-scratch.sock"
-	scratchUsers  = "temp-scratch.acl"
-	scratchSecret = "scratch" // the mode of the socket keeps others out
-	scratchPoll   = 10 * time.Millisecond
-	maxLog        = 64 << 10 // bytes that are kept of a scratch server's log
-	maxComplaints = 3        // lines of it in an error
+	scratchSocket       = "temp-scratch.sock"
+	scratchUsers        = "temp-scratch.acl"
+	scratchSecret       = "scratch" // need not be secret, because the socket's permissions keep other users out
+	scratchPollInterval = 10 * time.Millisecond
+	maxLogBytes         = 64 << 10 // bytes that are kept of a scratch server's log
+	maxQuotedErrorLines = 3        // lines of the server's log that an error quotes
 )
 
-// readingDirective matches the directives that decide whether and how a server reads a dataset. Modules' have a dot.
-var readingDirective = regexp.MustCompile(`^(databases|loadmodule|rename-command|aof-load-.*|rdb-version-check|proto-max-bulk-len|sanitize-dump-payload|` +
+// datasetLoadingDirectives matches the directives that decide whether and how a server reads a dataset. Modules' have a dot.
+var datasetLoadingDirectives = regexp.MustCompile(`^(databases|loadmodule|rename-command|aof-load-.*|rdb-version-check|proto-max-bulk-len|sanitize-dump-payload|` +
 	`ignore-warnings|(hash|list|set|zset|stream|hll)-.*|.*\..*)$`)
 
-// scratch is a server that reads the files in dir, as their owner. It has no network, and sees no other state.
-type scratch struct {
+// scratchServer is a temporary server that reads the files in dir as their owner. It has no network, and sees no other service's data.
+type scratchServer struct {
 	in  activate.Instance
 	w   wishes
 	dir string
@@ -39,12 +39,12 @@ type scratch struct {
 
 // load has a server read the files that conf names, calls use, and returns the server's log. The error is
 // activate.ErrUntried unless the files are to blame.
-func (s scratch) load(ctx context.Context, conf string, use func(*conn) error) (string, error) {
+func (s scratchServer) load(ctx context.Context, conf string, use func(*conn) error) (string, error) {
 	log, err := s.run(ctx, conf, use)
 	if err == nil {
 		return log, nil
 	}
-	err = fmt.Errorf("%w%s", err, complaints(log))
+	err = fmt.Errorf("%w%s", err, lastErrorsInLog(log))
 	if !runner.Hindered(err) && !runner.ReportsShortage(log) {
 		if _, without := s.run(ctx, "dbfilename temp-absent.rdb\n", nil); without == nil {
 			return "", fmt.Errorf("the Redis server cannot read the dataset: %w", err)
@@ -53,19 +53,19 @@ func (s scratch) load(ctx context.Context, conf string, use func(*conn) error) (
 	return "", activate.Untried(err)
 }
 
-func (s scratch) command(conf string) (runner.Command, error) {
-	server, err := find(serverProgram, s.in.Settings)
+func (s scratchServer) command(conf string) (runner.Command, error) {
+	server, err := findProgram(serverProgramSuffix, s.in.Settings)
 	if err != nil {
 		return runner.Command{}, err
 	}
 	var b strings.Builder
 	view := &runner.View{Write: []string{s.dir}}
 	for _, d := range s.w.directives {
-		if readingDirective.MatchString(d.name) {
+		if datasetLoadingDirectives.MatchString(d.name) {
 			b.WriteString(d.text)
 		}
 		if d.name == "loadmodule" && len(d.args) > 0 && filepath.IsAbs(d.args[0]) {
-			if path := statedir.RealPath(d.args[0]); passable(path) {
+			if path := statedir.RealPath(d.args[0]); isWorldTraversable(path) {
 				view.Read = append(view.Read, path)
 			}
 		}
@@ -76,12 +76,12 @@ func (s scratch) command(conf string) (runner.Command, error) {
 		Dir: s.dir, User: owner.User(), View: view, Isolated: true, Timeout: saveWithin}, err
 }
 
-func (s scratch) run(ctx context.Context, conf string, use func(*conn) error) (string, error) {
+func (s scratchServer) run(ctx context.Context, conf string, use func(*conn) error) (string, error) {
 	c, err := s.command(conf)
 	if err != nil {
 		return "", err
 	}
-	dir, err := os.Open(s.dir) // for a short name: that of a socket has at most 107 bytes
+	dir, err := os.Open(s.dir) // gives the socket a short path; the limit is 107 bytes
 	if err != nil {
 		return "", err
 	}
@@ -100,7 +100,7 @@ func (s scratch) run(ctx context.Context, conf string, use func(*conn) error) (s
 		defer close(ended)
 		stop(cmp.Or(runner.Run(ctx, c), errors.New("the server ended")))
 	}()
-	client, err := s.await(ctx, socket)
+	client, err := s.connectWhenLoaded(ctx, socket)
 	if err == nil {
 		defer client.close()
 		if use != nil {
@@ -112,12 +112,12 @@ func (s scratch) run(ctx context.Context, conf string, use func(*conn) error) (s
 	return string(log), err
 }
 
-// await returns a connection once the server has read its files.
-func (s scratch) await(ctx context.Context, socket string) (*conn, error) {
+// connectWhenLoaded returns a connection once the server has read its files.
+func (s scratchServer) connectWhenLoaded(ctx context.Context, socket string) (*conn, error) {
 	for {
 		if c, err := dialPlain(ctx, "unix", socket); err == nil {
 			c.renamed = s.w.renamed
-			_, _ = c.do("AUTH", ownUser, scratchSecret) // needed only with a file of users
+			_, _ = c.do("AUTH", ownUser, scratchSecret) // needed only if there is an ACL file
 			if info, _ := c.persistence(); info["loading"] == "0" {
 				return c, nil
 			}
@@ -126,7 +126,7 @@ func (s scratch) await(ctx context.Context, socket string) (*conn, error) {
 		select {
 		case <-ctx.Done():
 			return nil, context.Cause(ctx)
-		case <-time.After(scratchPoll):
+		case <-time.After(scratchPollInterval):
 		}
 	}
 }
@@ -136,12 +136,12 @@ type logTail []byte
 
 func (l *logTail) Write(b []byte) (int, error) {
 	*l = append(*l, b...)
-	*l = (*l)[max(0, len(*l)-maxLog):]
+	*l = (*l)[max(0, len(*l)-maxLogBytes):]
 	return len(b), nil
 }
 
-// complaints returns the last errors of a server's log, each after ": ".
-func complaints(log string) string {
+// lastErrorsInLog returns the last errors of a server's log, each after ": ".
+func lastErrorsInLog(log string) string {
 	var all []string
 	for line := range strings.Lines(log) {
 		if strings.Contains(line, "Server initialized") {
@@ -150,5 +150,5 @@ func complaints(log string) string {
 			all = append(all, fmt.Sprintf(": %.200s", strings.TrimSpace(text)))
 		}
 	}
-	return strings.Join(all[max(0, len(all)-maxComplaints):], "")
+	return strings.Join(all[max(0, len(all)-maxQuotedErrorLines):], "")
 }

@@ -16,6 +16,6 @@ func (m *Module) ServerVersion(ctx context.Context, settings map[string]string) 
 
 // ServerFile implements activate.ServerVersioner.
 func (m *Module) ServerFile(settings map[string]string) string {
-	path, _ := find(serverProgram, settings) // ServerVersion has the error
+	path, _ := findProgram(serverProgramSuffix, settings) // ServerVersion reports this error
 	return path
 }

@@ -15,7 +15,7 @@ func (m *Module) Shell(in activate.Instance) (runner.Command, error) {
 	if err != nil {
 		return runner.Command{}, err
 	}
-	client, err := find(clientProgram, in.Settings)
+	client, err := findProgram(clientProgramSuffix, in.Settings)
 	if err != nil {
 		return runner.Command{}, err
 	}

@@ -54,7 +54,7 @@ func wishesIn(in activate.Instance, directives []directive) wishes {
 		case "aclfile":
 			w.admits = true
 			if w.aclFile = value; value != "" {
-				w.aclFile = inPackage(in, value)
+				w.aclFile = resolveConfigPath(in, value)
 			}
 		case "rename-command":
 			if len(d.args) > 1 {
@@ -83,14 +83,14 @@ func (w wishes) checkPlaces(in activate.Instance) error {
 		path := filepath.Clean(d.args[0])
 		if d.name == "dir" && path != "." || d.name == "cluster-config-file" && !filepath.IsLocal(path) || d.name == "appenddirname" && (path == "." || path == "..") {
 			return fmt.Errorf("redis %q: %s: %s %q cannot be used, because Isonomia keeps the data in the service's state directory: remove the line, and import existing data with isonomia snapshots import",
-				in.Service, d.place(), d.name, d.args[0])
+				in.Service, d.fileAndLine(), d.name, d.args[0])
 		}
 	}
 	return nil
 }
 
 func wishesOf(in activate.Instance) (wishes, error) {
-	directives, err := directivesOf(in)
+	directives, err := readPackageConfig(in)
 	if err != nil {
 		return wishes{}, err
 	}

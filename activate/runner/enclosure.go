@@ -12,8 +12,8 @@ import (
 	"github.com/isonomia-mesh/isonomia/activate/internal/net/sockhook"
 )
 
-// Enclosure keeps a command inside its system when there is no process of a service beside which it could run. Closed ports treat
-// the command as one of the system's services, and nothing that it starts outlives Close.
+// Enclosure is a cgroup that confines a command to its system when the service has no running process to join. Closed ports treat the command as one
+// of the system's services, and nothing that it starts outlives Close.
 //
 // That needs root and cgroup v2, and closed ports also need BPF. Without them the command runs like the agent's own programs.
 type Enclosure struct {
@@ -21,7 +21,7 @@ type Enclosure struct {
 	group *confine.CommandGroup
 }
 
-// Enclose makes an Enclosure, within the chore of ctx if there is one. With the system "", no closed port admits the command.
+// Enclose creates an Enclosure, inside the background task of ctx if there is one. If system is "", no closed port admits the command.
 func Enclose(ctx context.Context, system string) (Enclosure, error) {
 	e := Enclosure{chore: ChoreOf(ctx)}
 	can := machineSupport()
@@ -50,10 +50,10 @@ func (e Enclosure) Start(sys *syscall.SysProcAttr, start func() error) error {
 	})
 }
 
-// Close kills what the command has left. Do not call it on a thread that has entered other mounts.
+// Close kills the command's remaining processes. Do not call it on a thread that has entered another mount namespace.
 func (e Enclosure) Close() { e.group.Close() }
 
-// enclosure returns that of c. A program with a View is enclosed even if its system is not known, because a model can choose the program.
+// enclosure returns the Enclosure for c. A program with a View is enclosed even if its system is unknown, because a model can choose the program.
 func (c Command) enclosure(ctx context.Context) (Enclosure, error) {
 	isAgentsOwn := c.System == "" && c.View == nil
 	if isAgentsOwn || c.Isolated && CanIsolate() {
@@ -62,20 +62,20 @@ func (c Command) enclosure(ctx context.Context) (Enclosure, error) {
 	return Enclose(ctx, c.System)
 }
 
-// support is what works on this machine. If that fails later, the command does not run.
-type support struct{ groups, stamps bool }
+// enclosureSupport records which features work on this machine. If one of them fails later, the command does not run.
+type enclosureSupport struct{ groups, stamps bool }
 
-var machineSupport = sync.OnceValue(func() support {
+var machineSupport = sync.OnceValue(func() enclosureSupport {
 	if os.Geteuid() != 0 {
-		return support{}
+		return enclosureSupport{}
 	}
 	group, err := confine.NewCommandGroup(nil)
 	if err != nil {
-		return support{}
+		return enclosureSupport{}
 	}
 	defer group.Close()
 	probe := exec.Command("/bin/sh", "-c", ":")
 	probe.SysProcAttr = &syscall.SysProcAttr{}
 	group.Receive(probe.SysProcAttr)
-	return support{groups: probe.Run() == nil, stamps: sockhook.StampAll(group.Dir(), "") == nil}
+	return enclosureSupport{groups: probe.Run() == nil, stamps: sockhook.StampAll(group.Dir(), "") == nil}
 })

@@ -29,9 +29,9 @@ func isolate(attr *syscall.SysProcAttr) {
 	}
 }
 
-func letSetUp(attr *syscall.SysProcAttr) {
+func allowNamespaceSetup(attr *syscall.SysProcAttr) {
 	attr.Cloneflags |= syscall.CLONE_NEWNS | syscall.CLONE_NEWUTS
-	if os.Geteuid() != 0 { // they count in its user namespace only
+	if os.Geteuid() != 0 { // these capabilities apply only inside the new user namespace
 		attr.AmbientCaps = []uintptr{unix.CAP_SYS_ADMIN, unix.CAP_NET_ADMIN, unix.CAP_DAC_OVERRIDE}
 	}
 }

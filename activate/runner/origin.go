@@ -10,9 +10,9 @@ import (
 
 // A program may find its libraries relative to itself ($ORIGIN). The dynamic loader then reads /proc/self/exe.
 
-// realProgram follows the links to a binary, since its libraries lie beside the target. A script keeps its path, by which it
+// resolveBinarySymlinks follows the links to a binary, since its libraries lie beside the target. A script keeps its path, by which it
 // may decide what to do.
-func realProgram(path string) string {
+func resolveBinarySymlinks(path string) string {
 	target, err := filepath.EvalSymlinks(path)
 	if err != nil || target == path {
 		return path
@@ -28,9 +28,9 @@ func realProgram(path string) string {
 	return target
 }
 
-// showProc makes /proc in the view that the calling thread has entered. Other processes of the same user must stay hidden,
+// mountRestrictedProc makes /proc in the view that the calling thread has entered. Other processes of the same user must stay hidden,
 // because /proc/PID/root leads out of the view. Landlock hides them. Without it, /proc has only the link to the program.
-func showProc(program string) error {
+func mountRestrictedProc(program string) error {
 	if err := os.MkdirAll("/proc/self", 0o755); err != nil {
 		return err
 	}

@@ -14,8 +14,8 @@ import (
 	"github.com/isonomia-mesh/isonomia/activate/confine"
 )
 
-// initWork is process 1 of the namespace that OwnProcesses makes. The command itself cannot be: process 1 ignores Ctrl-C.
-const initWork = "init"
+// namespaceInitWork names the helper that is PID 1 in the namespace of OwnProcesses. The command cannot be PID 1, which ignores Ctrl-C.
+const namespaceInitWork = "init"
 
 // OwnProcesses makes a process namespace, and a copy of the calling thread's mounts whose /proc shows only that namespace. It returns
 // the pid of a process in both, or 0 if this machine allows no namespaces. All processes in the namespace are killed by end, and when
@@ -24,7 +24,7 @@ func OwnProcesses() (pid int, end func(), err error) {
 	if !confine.CanView() || !CanIsolate() {
 		return 0, func() {}, nil
 	}
-	first := exec.Command("/proc/self/exe", initWork)
+	first := exec.Command("/proc/self/exe", namespaceInitWork)
 	first.Args[0] = Self
 	first.Env = []string{"GOMAXPROCS=1"}
 	first.Dir = "/"
@@ -52,7 +52,7 @@ func OwnProcesses() (pid int, end func(), err error) {
 	return first.Process.Pid, end, nil
 }
 
-func init() { Work(initWork, runInit) }
+func init() { Work(namespaceInitWork, runInit) }
 
 // runInit mounts /proc, writes a line, and lives until its stdin is closed.
 func runInit([]string) error {

@@ -163,7 +163,7 @@ func Start(ctx context.Context, c Command) (wait func() error, err error) {
 	if err != nil {
 		return nil, err
 	}
-	if target := realProgram(cmd.Path); target != cmd.Path && c.View != nil {
+	if target := resolveBinarySymlinks(cmd.Path); target != cmd.Path && c.View != nil {
 		cmd.Path, c.Dirs = target, append(slices.Clone(c.Dirs), filepath.Dir(target))
 	}
 	inside, err := c.enclosure(ctx)
@@ -217,7 +217,7 @@ func launch(ctx context.Context, cmd *exec.Cmd, inside Enclosure, v *View, enter
 	started, ended := make(chan error), make(chan error, 1)
 	go func() {
 		ended <- ownthread.Run(func() error {
-			applyPriority(ctx)
+			lowerPriorityIfBackground(ctx)
 			err := inside.Start(cmd.SysProcAttr, func() error { return startIn(cmd, v, enter) })
 			if started <- err; err != nil {
 				return err
@@ -315,7 +315,7 @@ func prepare(ctx context.Context, c Command) (*exec.Cmd, *tail, context.CancelFu
 	if c.Isolated && CanIsolate() {
 		isolate(cmd.SysProcAttr)
 		if c.SetsUp {
-			letSetUp(cmd.SysProcAttr)
+			allowNamespaceSetup(cmd.SysProcAttr)
 		}
 	}
 	cmd.Cancel = func() error {

@@ -90,7 +90,7 @@ func (v *View) enter(program string) (need []uintptr, err error) {
 		}
 	} else if err != nil {
 		return nil, fmt.Errorf("restrict a helper program to its files: %w", err)
-	} else if err := showProc(program); err != nil {
+	} else if err := mountRestrictedProc(program); err != nil {
 		return nil, fmt.Errorf("mount /proc for a helper program: %w", err)
 	}
 	if err := unix.Prctl(unix.PR_SET_NO_NEW_PRIVS, 1, 0, 0, 0); err != nil {

@@ -18,21 +18,21 @@ import (
 )
 
 const (
-	togetherWithin = 10 * time.Second // to find a moment at which no database is being written
-	aloneWithin    = 30 * time.Second // for one database's writer to end
-	lockAgain      = time.Millisecond
-	maxTogether    = 256 // databases that are open at once
+	groupLockTimeout  = 10 * time.Second // for finding a moment at which none of the databases is being written
+	singleLockTimeout = 30 * time.Second // for one database's writer to end
+	lockRetryInterval = time.Millisecond
+	maxOpenDatabases  = 256 // databases that are open at once
 )
 
-// copies is the result of copyAll.
-type copies struct {
-	Facts   map[string]string // of the first database
-	Damaged map[int]bool      // others, by their index
+// copyResult is the result of copyAll.
+type copyResult struct {
+	Facts   map[string]string // facts about the first (main) database
+	Damaged map[int]bool      // the other databases that are damaged, by index
 	Busy    string            // if set, why there is no copy
 }
 
-// source is a database to copy.
-type source struct {
+// sourceDatabase is a database to copy.
+type sourceDatabase struct {
 	from, to string
 	main     bool
 	reader   *database
@@ -44,14 +44,14 @@ type source struct {
 
 // copyAll copies the named databases of from to the files 0, 1, ... in to. The first must be sound. Another one has no
 // copy if it has vanished, or if SQLite cannot read it.
-func copyAll(ctx context.Context, from, to string, names []string) (c copies, err error) {
-	var all []*source
+func copyAll(ctx context.Context, from, to string, names []string) (c copyResult, err error) {
+	var all []*sourceDatabase
 	for i, name := range names {
-		all = append(all, &source{from: filepath.Join(from, name), to: filepath.Join(to, strconv.Itoa(i)), main: i == 0})
+		all = append(all, &sourceDatabase{from: filepath.Join(from, name), to: filepath.Join(to, strconv.Itoa(i)), main: i == 0})
 	}
-	for group := range slices.Chunk(all, maxTogether) {
+	for group := range slices.Chunk(all, maxOpenDatabases) {
 		if err := copyGroup(ctx, group); isBusy(err) {
-			return copies{Busy: err.Error()}, nil
+			return copyResult{Busy: err.Error()}, nil
 		} else if err != nil {
 			return c, err
 		}
@@ -66,17 +66,17 @@ func copyAll(ctx context.Context, from, to string, names []string) (c copies, er
 	return c, err
 }
 
-// backup copies one database. An agent of an earlier release asks for it after its program file was replaced.
+// backup copies one database. An agent of an earlier release still requests this if its binary was replaced while it runs.
 func backup(ctx context.Context, from, to string) (map[string]string, error) {
-	s := &source{from: from, to: to, main: true}
-	if err := copyGroup(ctx, []*source{s}); err != nil {
+	s := &sourceDatabase{from: from, to: to, main: true}
+	if err := copyGroup(ctx, []*sourceDatabase{s}); err != nil {
 		return nil, err
 	}
 	return s.facts(ctx)
 }
 
 // facts examines the copy.
-func (s *source) facts(ctx context.Context) (map[string]string, error) {
+func (s *sourceDatabase) facts(ctx context.Context) (map[string]string, error) {
 	facts, err := examine(ctx, s.to, immutable)
 	if err == nil && facts["size"] != s.size {
 		err = fmt.Errorf("the snapshot's copy of the SQLite database has the wrong size: %s bytes each, but the original has %s bytes each", facts["size"], s.size)
@@ -84,15 +84,15 @@ func (s *source) facts(ctx context.Context) (map[string]string, error) {
 	return facts, err
 }
 
-// copyGroup copies databases at one moment or, if the application never lets go of all, each at its own.
-func copyGroup(ctx context.Context, group []*source) error {
+// copyGroup copies databases at one point in time. If the application never releases all of them at once, it copies them one by one.
+func copyGroup(ctx context.Context, group []*sourceDatabase) error {
 	if len(group) > 1 {
-		if err := copyTogether(ctx, group, togetherWithin); !isBusy(err) {
+		if err := copyTogether(ctx, group, groupLockTimeout); !isBusy(err) {
 			return err
 		}
 	}
 	for one := range slices.Chunk(group, 1) {
-		if err := copyTogether(ctx, one, aloneWithin); err != nil {
+		if err := copyTogether(ctx, one, singleLockTimeout); err != nil {
 			return err
 		}
 	}
@@ -100,16 +100,16 @@ func copyGroup(ctx context.Context, group []*source) error {
 }
 
 // copyTogether never waits for a lock while it holds one, so it cannot deadlock with the application.
-func copyTogether(ctx context.Context, group []*source, patience time.Duration) error {
+func copyTogether(ctx context.Context, group []*sourceDatabase, patience time.Duration) error {
 	defer func() {
 		for _, s := range group {
 			s.close()
 		}
 	}()
-	for end := time.Now().Add(patience); ; time.Sleep(lockAgain) {
+	for end := time.Now().Add(patience); ; time.Sleep(lockRetryInterval) {
 		readable, err := beginAll(ctx, group)
 		if err == nil {
-			return each(ctx, readable, (*source).copy)
+			return forEachDatabase(ctx, readable, (*sourceDatabase).copy)
 		}
 		if !isBusy(err) || time.Now().After(end) {
 			return err
@@ -120,10 +120,10 @@ func copyTogether(ctx context.Context, group []*source, patience time.Duration) 
 	}
 }
 
-// beginAll begins a read transaction on each readable database, and returns those, the ones whose writers wait first.
-// A reader holds a database still unless that has a write-ahead log. Several of these need their write locks for an instant.
-func beginAll(ctx context.Context, group []*source) ([]*source, error) {
-	var held, logged []*source
+// beginAll begins a read transaction on each readable database, and returns them, first those whose writers are blocked. A reader blocks writers
+// unless the database uses a write-ahead log. If several do, their write locks are taken briefly.
+func beginAll(ctx context.Context, group []*sourceDatabase) ([]*sourceDatabase, error) {
+	var held, logged []*sourceDatabase
 	for _, s := range group {
 		switch err := s.connect(ctx); {
 		case err == nil && s.wal:
@@ -142,15 +142,15 @@ func beginAll(ctx context.Context, group []*source) ([]*source, error) {
 				s.gate.rollBack(ctx)
 			}
 		}()
-		if err := each(ctx, logged, (*source).holdWriters); err != nil {
+		if err := forEachDatabase(ctx, logged, (*sourceDatabase).blockWriters); err != nil {
 			return nil, err
 		}
 	}
 	readable := append(held, logged...)
-	return readable, each(ctx, readable, (*source).begin)
+	return readable, forEachDatabase(ctx, readable, (*sourceDatabase).begin)
 }
 
-func each(ctx context.Context, all []*source, do func(*source, context.Context) error) error {
+func forEachDatabase(ctx context.Context, all []*sourceDatabase, do func(*sourceDatabase, context.Context) error) error {
 	for _, s := range all {
 		if err := do(s, ctx); err != nil {
 			return fmt.Errorf("%s: %w", filepath.Base(s.from), err)
@@ -160,11 +160,11 @@ func each(ctx context.Context, all []*source, do func(*source, context.Context) 
 }
 
 // connect opens the database and reads its schema, unless it has done so. It leaves no lock.
-func (s *source) connect(ctx context.Context) (err error) {
+func (s *sourceDatabase) connect(ctx context.Context) (err error) {
 	if s.reader != nil {
 		return nil
 	}
-	if s.reader, err = openImpatient(ctx, s.from); err != nil {
+	if s.reader, err = openWithoutBusyTimeout(ctx, s.from); err != nil {
 		return err
 	}
 	mode, err := s.reader.text(ctx, "SELECT journal_mode FROM pragma_journal_mode")
@@ -174,8 +174,8 @@ func (s *source) connect(ctx context.Context) (err error) {
 	return err
 }
 
-// openImpatient opens a connection that waits for no lock. It may write, because SQLite may have to recover a dead writer's log.
-func openImpatient(ctx context.Context, path string) (*database, error) {
+// openWithoutBusyTimeout opens a connection that waits for no lock. It may write, because SQLite may have to recover a dead writer's log.
+func openWithoutBusyTimeout(ctx context.Context, path string) (*database, error) {
 	db, err := open(ctx, path, "rw")
 	if err != nil {
 		return nil, err
@@ -183,9 +183,9 @@ func openImpatient(ctx context.Context, path string) (*database, error) {
 	return db, db.exec(ctx, "PRAGMA busy_timeout = 0")
 }
 
-func (s *source) holdWriters(ctx context.Context) (err error) {
+func (s *sourceDatabase) blockWriters(ctx context.Context) (err error) {
 	if s.gate == nil {
-		if s.gate, err = openImpatient(ctx, s.from); err != nil {
+		if s.gate, err = openWithoutBusyTimeout(ctx, s.from); err != nil {
 			return err
 		}
 	}
@@ -195,12 +195,12 @@ func (s *source) holdWriters(ctx context.Context) (err error) {
 	return nil
 }
 
-func (s *source) begin(ctx context.Context) error {
+func (s *sourceDatabase) begin(ctx context.Context) error {
 	return s.reader.exec(ctx, "BEGIN; SELECT count(*) FROM sqlite_schema") // the first read takes the lock
 }
 
 // copy copies what the reader sees, and lets the writers go on.
-func (s *source) copy(ctx context.Context) (err error) {
+func (s *sourceDatabase) copy(ctx context.Context) (err error) {
 	defer s.close()
 	// The online backup writes a new header. Another database may be somebody's upload, so it keeps its bytes unless
 	// pages are in its log. No checkpoint writes under a reader that began with an empty log.
@@ -217,7 +217,7 @@ func (s *source) copy(ctx context.Context) (err error) {
 	return s.reader.conn.Raw(func(c any) error { return copyPages(ctx, c, s.to) })
 }
 
-func (s *source) close() {
+func (s *sourceDatabase) close() {
 	for _, db := range []*database{s.gate, s.reader} {
 		if db != nil {
 			_ = db.close() // nothing was written

@@ -16,12 +16,12 @@ import (
 	"github.com/isonomia-mesh/isonomia/activate/statedir"
 )
 
-// sidecar matches the endings of the files that SQLite itself keeps beside a database.
-var sidecar = regexp.MustCompile(`-(journal|wal|shm|mj[0-9A-F]{9})$`)
+// sidecarSuffixPattern matches the endings of the files that SQLite itself keeps beside a database.
+var sidecarSuffixPattern = regexp.MustCompile(`-(journal|wal|shm|mj[0-9A-F]{9})$`)
 
-// partOf reports whether a path is one of the databases, or a sidecar of one.
-func partOf(databases map[string]bool, path string) bool {
-	return databases[path] || databases[sidecar.ReplaceAllString(path, "")]
+// isDatabaseOrSidecar reports whether a path is one of the databases, or a sidecar of one.
+func isDatabaseOrSidecar(databases map[string]bool, path string) bool {
+	return databases[path] || databases[sidecarSuffixPattern.ReplaceAllString(path, "")]
 }
 
 // Dump copies all databases in the directory as they are at one moment, page by page, so that equal pages give equal
@@ -42,7 +42,7 @@ func (m *Module) Dump(ctx context.Context, in activate.Instance, dir string, fin
 
 var _ activate.DumpSizer = (*Module)(nil)
 
-// LeastDump returns the size of the main database; 0 where Dump has an error to tell.
+// LeastDump returns the size of the main database, or 0 on an error, which Dump will report.
 func (m *Module) LeastDump(in activate.Instance) int64 {
 	from, err := m.Source(in, false)
 	if err != nil {
@@ -60,15 +60,15 @@ func dump(ctx context.Context, from, dir string) (facts map[string]string, left 
 	if err != nil {
 		return nil, nil, err
 	}
-	others, err := databases(from)
+	others, err := findOtherDatabases(from)
 	if err != nil {
 		return nil, nil, err
 	}
 	names := append([]string{file}, others...)
-	if err := share(from, owner, names); err != nil {
+	if err := grantGroupAccess(from, owner, names); err != nil {
 		return nil, nil, err
 	}
-	stage, err := os.MkdirTemp(dir, ".copies") // the child must not write where the agent will
+	stage, err := os.MkdirTemp(dir, ".copies") // the child process must not write to directories that the agent writes to
 	if err != nil {
 		return nil, nil, err
 	}
@@ -76,29 +76,29 @@ func dump(ctx context.Context, from, dir string) (facts map[string]string, left 
 	if err := statedir.Lend(stage, from); err != nil {
 		return nil, nil, err
 	}
-	c, err := askFor[copies](ctx, from, owner, runner.View{Write: []string{stage}}, append([]string{"copy", from, stage}, names...)...)
+	c, err := askFor[copyResult](ctx, from, owner, runner.View{Write: []string{stage}}, append([]string{"copy", from, stage}, names...)...)
 	if err != nil {
 		return nil, nil, err
 	}
 	if c.Busy != "" {
 		return nil, nil, fmt.Errorf("%w: %s", activate.ErrBusy, c.Busy)
 	}
-	left, err = assemble(from, stage, owner, names, c.Damaged)
+	left, err = assembleDump(from, stage, owner, names, c.Damaged)
 	return c.Facts, left, err
 }
 
-// assemble fills the directory above stage with the copies in stage, and with all other files of from.
-func assemble(from, stage string, owner *statedir.Owner, names []string, damaged map[int]bool) (left []string, err error) {
+// assembleDump fills the directory above stage with the copies in stage, and with all other files of from.
+func assembleDump(from, stage string, owner *statedir.Owner, names []string, damaged map[int]bool) (left []string, err error) {
 	copied := map[string]bool{}
 	for i, name := range names {
 		_, err := os.Lstat(filepath.Join(stage, strconv.Itoa(i)))
 		copied[name] = err == nil
 	}
-	rest := statedir.Mirror{Owner: owner, Never: func(string) bool { return false }, Leave: func(path string) bool { return partOf(copied, path) }}
+	rest := statedir.Mirror{Owner: owner, Never: func(string) bool { return false }, Leave: func(path string) bool { return isDatabaseOrSidecar(copied, path) }}
 	if left, err = rest.Copy(from, filepath.Dir(stage)); err != nil {
 		return nil, err
 	}
-	root, err := os.OpenRoot(filepath.Dir(stage)) // the state's links are there now
+	root, err := os.OpenRoot(filepath.Dir(stage)) // use os.Root, because the directory now contains the service's symlinks
 	if err != nil {
 		return nil, err
 	}
@@ -120,9 +120,9 @@ func assemble(from, stage string, owner *statedir.Owner, names []string, damaged
 	return left, err
 }
 
-// share gives the state's group the rights that a client has on its databases, their sidecars and their directories.
-// Even a reader writes beside a database. A file that has another name may not be part of the state, and is skipped.
-func share(dir string, owner *statedir.Owner, names []string) error {
+// grantGroupAccess gives the service's group the permissions that a client has on the databases, their sidecar files and directories, because even a
+// reader writes next to a database. It skips hard-linked files, which may not belong to the service.
+func grantGroupAccess(dir string, owner *statedir.Owner, names []string) error {
 	if owner == nil {
 		return nil
 	}
@@ -133,7 +133,7 @@ func share(dir string, owner *statedir.Owner, names []string) error {
 		}
 	}
 	return statedir.Walk(dir, func(e *statedir.Entry) error {
-		if !partOf(needed, e.Path) || !e.Is(syscall.S_IFDIR) && (!e.Is(syscall.S_IFREG) || e.Links > 1) {
+		if !isDatabaseOrSidecar(needed, e.Path) || !e.Is(syscall.S_IFDIR) && (!e.Is(syscall.S_IFREG) || e.Links > 1) {
 			return fs.SkipDir
 		}
 		rights := e.Mode & 0o700 >> 3
@@ -155,8 +155,8 @@ func share(dir string, owner *statedir.Owner, names []string) error {
 	})
 }
 
-// databases returns the other databases in the state's directory, which a client may have created and attached.
-func databases(dir string) (all []string, err error) {
+// findOtherDatabases returns the other databases in the state's directory, which a client may have created and attached.
+func findOtherDatabases(dir string) (all []string, err error) {
 	err = statedir.Walk(dir, func(e *statedir.Entry) error {
 		if !e.Is(syscall.S_IFREG) || e.Path == file {
 			return nil
@@ -169,8 +169,8 @@ func databases(dir string) (all []string, err error) {
 			return err
 		}
 		defer f.Close()
-		begin := make([]byte, len(magic))
-		if n, _ := f.Read(begin); n == len(magic) && string(begin) == magic {
+		begin := make([]byte, len(sqliteFileMagic))
+		if n, _ := f.Read(begin); n == len(sqliteFileMagic) && string(begin) == sqliteFileMagic {
 			all = append(all, e.Path)
 		}
 		return nil
@@ -178,5 +178,5 @@ func databases(dir string) (all []string, err error) {
 	return all, err
 }
 
-// magic is how every database begins that has a page.
-const magic = "SQLite format 3\x00"
+// sqliteFileMagic is how every database begins that has a page.
+const sqliteFileMagic = "SQLite format 3\x00"

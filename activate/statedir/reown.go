@@ -8,8 +8,8 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// Reown changes the owners in dir, unless change leaves that of dir itself as it is. dir changes last, so the next call finishes an
-// interrupted one; change must leave its own results alone. Programs lose their set-uid bits and capabilities.
+// Reown applies change to the owner of every file in dir. It does nothing if dir's own owner would not change. dir is changed last, so that another
+// call finishes an interrupted one; change must be idempotent. Programs lose their set-uid bits and capabilities.
 func Reown(dir string, change func(Owner) Owner) error {
 	top, err := os.Lstat(dir)
 	if err != nil {

@@ -15,24 +15,24 @@ import (
 	"github.com/isonomia-mesh/isonomia/snapshotstore/tree"
 )
 
-// Survey gathers what the facts of a state say about its files. It can be part of any walk.
+// Survey collects file counts, sizes and flags for a snapshot's facts. It can be filled during any directory walk.
 type Survey struct {
-	Files, Bytes uint64 // of regular files, once for each name
+	Files, Bytes uint64 // regular files only; each hard link counts
 
-	marks   map[string]string // as facts
+	marks   map[string]string // file flags and capabilities, keyed by the name of their fact
 	omitted int               // marks beyond maxMarks
 }
 
-// Describe makes a payload's Facts and Left of a survey of its directory.
+// Describe computes a payload's Facts and Left from a Survey of its directory.
 type Describe func(*Survey) (facts map[string]string, left []string)
 
-// Locator is a module whose dump is the state's own directory. A caller that walks it anyway can spare the module's walk.
+// Locator is a module whose dump is the service's data directory itself. A caller that walks the directory anyway saves the module a walk.
 type Locator interface {
-	// Locate is Dump without Facts and Left.
+	// Locate is like Dump, but leaves the payload's Facts and Left for the returned Describe to compute.
 	Locate(ctx context.Context, in activate.Instance, final bool) (activate.Payload, Describe, error)
 }
 
-// Dump is the Dump of a Locator.
+// Dump implements a module's Dump method with its Locate method.
 func Dump(ctx context.Context, m Locator, in activate.Instance, final bool) (activate.Payload, error) {
 	p, describe, err := m.Locate(ctx, in, final)
 	if err != nil {
@@ -66,30 +66,30 @@ func (s *Survey) Count(size uint64) {
 // holds for this entry, or nil.
 func (s *Survey) Mark(at *os.File, path string, unchangedSince *Survey) error {
 	if unchangedSince != nil && unchangedSince.omitted == 0 {
-		s.note(path, unchangedSince.marks[factOf(path)])
+		s.recordMark(path, unchangedSince.marks[factOf(path)])
 		return nil
 	}
 	e, err := look(at, filepath.Base(path), path)
 	if err != nil {
-		return unlessGone(err)
+		return ignoreNotExist(err)
 	}
 	return s.readMarks(e)
 }
 
 func (s *Survey) readMarks(e *Entry) error {
 	mark, err := marksOf(e)
-	s.note(e.Path, mark)
-	return unlessGone(err)
+	s.recordMark(e.Path, mark)
+	return ignoreNotExist(err)
 }
 
-func unlessGone(err error) error {
+func ignoreNotExist(err error) error {
 	if errors.Is(err, fs.ErrNotExist) {
 		return nil
 	}
 	return err
 }
 
-func (s *Survey) note(path, mark string) {
+func (s *Survey) recordMark(path, mark string) {
 	switch {
 	case mark == "":
 	case len(s.marks) == maxMarks:

@@ -17,16 +17,16 @@ const (
 	quickSnapshots       = 2
 	soakSnapshots        = 200
 	snapshotsPerDatabase = 5
-	spareAttempts        = 20 // beyond two for each snapshot
+	extraDumpAttempts    = 20 // allowed in addition to two attempts per snapshot
 )
 
 // Writer is an application that changes rows and schema during a dump.
 type Writer struct {
 	// Change returns a random change that others see whole or not at all: one statement, or one transaction.
 	Change func(m *Maker) string
-	// Apply runs a change. One that does not fit the schema is no error. Being the victim of a deadlock is.
+	// Apply runs a change. It ignores a change that does not fit the schema, but returns an error if the change loses a deadlock.
 	Apply func(change string) error
-	// Said replaces Random.Said, unless it is nil. It leaves out counters that are not transactional.
+	// Said, if set, replaces Random.Said to describe the database's content. It omits counters that are not transactional.
 	Said func() string
 }
 
@@ -49,13 +49,13 @@ func UnderWrites(t *testing.T, r Random, w Writer) {
 		r.Run(mk.statements())
 		now := w.Said()
 		for range min(snapshotsPerDatabase, want-equal) {
-			if attempts++; attempts > 2*want+spareAttempts {
+			if attempts++; attempts > 2*want+extraDumpAttempts {
 				t.Fatalf("only %d of %d dumps ran beside a change; %d gave way", equal, attempts-1, busy)
 			}
 			var p activate.Payload
 			var err error
 			dir := t.TempDir()
-			moments := w.during(t, mk, now, func() { p, err = m.Dump(t.Context(), in, dir, false) })
+			moments := w.applyChangesDuring(t, mk, now, func() { p, err = m.Dump(t.Context(), in, dir, false) })
 			now = moments[len(moments)-1]
 			switch {
 			case errors.Is(err, activate.ErrBusy):
@@ -83,8 +83,8 @@ func UnderWrites(t *testing.T, r Random, w Writer) {
 	t.Logf("%d snapshots beside %d changes restored equal to a moment of the source; %d dumps gave way", equal, changes, busy)
 }
 
-// during applies changes until dump has returned. It returns the database's successive states, beginning with first.
-func (w Writer) during(t *testing.T, mk *Maker, first string, dump func()) []string {
+// applyChangesDuring applies changes until dump has returned. It returns the database's successive states, beginning with first.
+func (w Writer) applyChangesDuring(t *testing.T, mk *Maker, first string, dump func()) []string {
 	done := make(chan struct{})
 	go func() { defer close(done); dump() }()
 	defer func() { <-done }()

@@ -116,8 +116,7 @@ func (l *Login) connect(ctx context.Context, at mesh.Endpoint) (*managerConn, er
 	return m, err
 }
 
-// connectOnce connects to a manager whose certificate accept approves. It waits for an API answer, because a hung agent may still complete
-// handshakes.
+// connectOnce connects to a manager that accept approves. It waits for an API answer, because a hung agent may still complete handshakes.
 func (l *Login) connectOnce(ctx context.Context, at mesh.Endpoint, accept func([]*x509.Certificate) error) (*managerConn, error) {
 	v, err := mesh.CallVia(ctx, []mesh.Endpoint{at}, l.id, accept)
 	if err != nil {

@@ -15,8 +15,7 @@ const (
 	minWaitForLeader = 700 * time.Millisecond
 )
 
-// raceManagers connects to endpoints in parallel, and returns the first manager that has a leader, or else the first that answers. It closes the
-// rest.
+// raceManagers dials endpoints in parallel. It returns the first manager with a leader, or else the first to answer, and closes the rest.
 func raceManagers(ctx context.Context, endpoints []mesh.Endpoint, call func(context.Context, mesh.Endpoint) (*managerConn, error)) (*managerConn, error) {
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()

@@ -7,15 +7,15 @@ import (
 )
 
 const (
-	usual  = "/tmp"
-	onDisk = "/var/tmp"
+	defaultTempDir = "/tmp"
+	diskTempDir    = "/var/tmp"
 )
 
 // Dir is os.TempDir, unless that is in /tmp and /tmp is in memory, as on Debian 13. Then it is /var/tmp, if that can be written.
 func Dir() string {
 	dir := os.TempDir()
-	if isUsual := dir == usual || strings.HasPrefix(dir, usual+"/"); isUsual && isInMemory(dir) && isWritable(onDisk) {
-		return onDisk
+	if isUsual := dir == defaultTempDir || strings.HasPrefix(dir, defaultTempDir+"/"); isUsual && isInMemory(dir) && isWritable(diskTempDir) {
+		return diskTempDir
 	}
 	return dir
 }

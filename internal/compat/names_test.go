@@ -58,26 +58,79 @@ func onlyMoved(message string) bool {
 func behindAliases(m *apidiff.Module) (members []string) {
 	for _, p := range m.Packages {
 		for _, name := range p.Scope().Names() {
-			alias, ok := p.Scope().Lookup(name).Type().(*types.Alias)
-			if !ok || !movedAlias.MatchString(name) {
-				continue
-			}
-			add := func(o types.Object) {
-				if o.Exported() {
-					members = append(members, name+"."+o.Name()+" "+types.TypeString(o.Type(), (*types.Package).Name))
-				}
-			}
-			for method := range types.NewMethodSet(types.NewPointer(alias)).Methods() {
-				add(method.Obj())
-			}
-			if s, ok := alias.Underlying().(*types.Struct); ok {
-				for field := range s.Fields() {
-					add(field)
-				}
+			o := p.Scope().Lookup(name)
+			if _, isAlias := o.Type().(*types.Alias); isAlias && movedAlias.MatchString(name) {
+				members = append(members, membersOf(o, (*types.Package).Name)...)
 			}
 		}
 	}
 	return members
+}
+
+// membersOf lists the exported fields and methods of a type.
+func membersOf(typ types.Object, qualifier types.Qualifier) (members []string) {
+	add := func(o types.Object) {
+		if o.Exported() {
+			members = append(members, typ.Name()+"."+o.Name()+" "+types.TypeString(o.Type(), qualifier))
+		}
+	}
+	for method := range types.NewMethodSet(types.NewPointer(typ.Type())).Methods() {
+		add(method.Obj())
+	}
+	if s, ok := typ.Type().Underlying().(*types.Struct); ok {
+		for field := range s.Fields() {
+			add(field)
+		}
+	}
+	return members
+}
+
+const planPackage = module + "/model/plan"
+
+var (
+	planQualifier = regexp.MustCompile(planPackage + `(/internal/\w+)?\.`)
+	parameterName = regexp.MustCompile(`(\(|, )[a-z]\w* `)
+)
+
+func withoutPlanQualifiers(text string) string {
+	return parameterName.ReplaceAllString(planQualifier.ReplaceAllString(text, ""), "$1")
+}
+
+func planScope(m *apidiff.Module) *types.Scope {
+	for _, p := range m.Packages {
+		if p.Path() == planPackage {
+			return p.Scope()
+		}
+	}
+	return new(types.Scope)
+}
+
+// planAliases returns the names of the types that model/plan forwards to its internal packages.
+func planAliases(m *apidiff.Module) []string {
+	scope := planScope(m)
+	return slices.DeleteFunc(scope.Names(), func(name string) bool {
+		_, isAlias := scope.Lookup(name).Type().(*types.Alias)
+		return !isAlias
+	})
+}
+
+// onlyMovedBelowPlan reports whether two types in a message of apidiff differ only in that one of aliases has become an alias.
+// apidiff does not compare the members of such a type, so planMembers lists them.
+func onlyMovedBelowPlan(message string, aliases []string) bool {
+	changed := changedType.FindStringSubmatch(withoutPlanQualifiers(message))
+	return changed != nil && changed[1] == changed[2] && regexp.MustCompile(`\b(`+strings.Join(aliases, "|")+`)\b`).MatchString(changed[1])
+}
+
+// planMembers lists the exported fields and methods of some types of model/plan.
+func planMembers(m *apidiff.Module, names []string) (all []string) {
+	for _, name := range names {
+		if o := planScope(m).Lookup(name); o != nil {
+			for _, member := range membersOf(o, nil) {
+				all = append(all, withoutPlanQualifiers(member))
+			}
+		}
+	}
+	return all
 }
 
 func TestOnlyMoved(t *testing.T) {
@@ -118,13 +171,15 @@ func TestGoNames_Long(t *testing.T) {
 	}
 	for _, promise := range promises {
 		old, now := importable(t, promise.of.Source(t), promise.pattern), importable(t, present, promise.pattern)
-		for _, gone := range missing(behindAliases(old), behindAliases(now)) {
+		aliases := planAliases(now)
+		for _, gone := range append(missing(behindAliases(old), behindAliases(now)), missing(planMembers(old, aliases), planMembers(now, aliases))...) {
 			t.Errorf("gone since %s: %s", promise.of, gone)
 		}
 		report := apidiff.ModuleChanges(old, now)
 		for _, change := range report.Changes {
 			name, _, _ := strings.Cut(change.Message, ":")
-			if excused := onlyMoved(change.Message) || slices.Contains(promise.except, name); !change.Compatible && !excused {
+			moved := onlyMoved(change.Message) || len(aliases) > 0 && onlyMovedBelowPlan(change.Message, aliases)
+			if excused := moved || slices.Contains(promise.except, name); !change.Compatible && !excused {
 				t.Errorf("since %s: %s", promise.of, change.Message)
 			}
 		}

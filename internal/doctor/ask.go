@@ -44,10 +44,10 @@ func (c Cluster) Peers() (peers []Peer) {
 	return peers
 }
 
-// Stranger surveys for a machine that is no member.
+// Stranger is the Surveyor of a machine that is not a cluster member, and so has no keys.
 var Stranger mesh.Surveyor
 
-// Survey tests the way to the peers and to further addresses, all at once.
+// Survey tests the connections to the peers and to further addresses, concurrently.
 func Survey(ctx context.Context, as mesh.Surveyor, peers []Peer, further []string) []Peer {
 	for _, addr := range further {
 		if !slices.ContainsFunc(peers, func(p Peer) bool { return p.Address == addr }) {

@@ -12,8 +12,8 @@ import (
 	"github.com/isonomia-mesh/isonomia/node/api"
 )
 
-// Bundle is a report for people outside the cluster. Fields are copied into it one by one, so a new field of the API
-// stays out. Text that may quote a model, a service or a remote server is reduced to its causes.
+// Bundle is a support report that is safe to share outside the cluster. Fields are copied into it one by one, so that a new API field stays out. Text
+// that may quote a model, a service or a remote server is reduced to known error phrases.
 type Bundle struct {
 	Report    Report       `json:"report"`
 	Agent     *api.Version `json:"agent,omitempty"`
@@ -27,7 +27,7 @@ type Bundle struct {
 	Missing   []string     `json:"missing,omitempty"`   // the parts that could not be read
 }
 
-// History is what a bundle needs beside an Observed.
+// History holds the events and logs that a Bundle needs in addition to an Observed.
 type History struct {
 	Events                        []api.Event
 	AgentLog, KeeperLog, ProxyLog string
@@ -36,7 +36,7 @@ type History struct {
 // MaxRecords bounds the events of a bundle, and the lines of each log.
 const MaxRecords = 2000
 
-// What is listed here tells of nodes only, and is copied whole.
+// These problems, events and attributes describe only nodes, so a Bundle includes them unredacted.
 var (
 	publicProblems = []string{"no_quorum", "quorum_at_risk", "single_voter", "node_down", "node_unreachable", "node_away", "node_sick",
 		"keeper_outdated", "clock_offset", "recovery_key_unconfirmed", "recovery_key_replaced"}
@@ -44,14 +44,14 @@ var (
 	publicAttributes = []string{"os", "arch", "cores", "memory", "disk", "disk_free", "modules", "servers", "server_versions", "limits", "root", "images", "zone"}
 )
 
-// NewBundle is pure.
+// NewBundle builds a Bundle, and redacts everything that may be private. It does no I/O.
 func NewBundle(o Observed, h History) Bundle {
-	o.Cluster.Overview.Problems = each(o.Cluster.Overview.Problems, publicProblem)
-	b := Bundle{Report: Judge(o), Members: each(o.Cluster.Members, publicMember), Systems: each(o.Cluster.Overview.Systems, publicStatus),
-		Events: each(newest(h.Events), publicEvent), AgentLog: publicLog(h.AgentLog), KeeperLog: publicLog(h.KeeperLog), ProxyLog: publicLog(h.ProxyLog)}
+	o.Cluster.Overview.Problems = mapSlice(o.Cluster.Overview.Problems, publicProblem)
+	b := Bundle{Report: Judge(o), Members: mapSlice(o.Cluster.Members, publicMember), Systems: mapSlice(o.Cluster.Overview.Systems, publicStatus),
+		Events: mapSlice(newestRecords(h.Events), publicEvent), AgentLog: publicLog(h.AgentLog), KeeperLog: publicLog(h.KeeperLog), ProxyLog: publicLog(h.ProxyLog)}
 	for i, f := range b.Report.Findings {
 		if f.Status == Failure && (f.Code == CodeConfig || f.Code == CodeIdentity) { // a parser may quote the file
-			b.Report.Findings[i].Message = withheld(f.Message)
+			b.Report.Findings[i].Message = redact(f.Message)
 		}
 	}
 	if v := o.Cluster.Version; o.Cluster.Err == nil {
@@ -70,18 +70,18 @@ func NewBundle(o Observed, h History) Bundle {
 	return b
 }
 
-func each[T any](list []T, public func(T) T) (out []T) {
+func mapSlice[T any](list []T, public func(T) T) (out []T) {
 	for _, v := range list {
 		out = append(out, public(v))
 	}
 	return out
 }
 
-func newest[T any](list []T) []T { return list[max(0, len(list)-MaxRecords):] }
+func newestRecords[T any](list []T) []T { return list[max(0, len(list)-MaxRecords):] }
 
 func publicProblem(p api.Problem) api.Problem {
 	if !slices.Contains(publicProblems, p.Code) {
-		p.Message, p.Hint = strings.TrimSpace(p.Service+" "+withheld(p.Message)), ""
+		p.Message, p.Hint = strings.TrimSpace(p.Service+" "+redact(p.Message)), ""
 	}
 	return p
 }
@@ -90,29 +90,29 @@ func publicMember(m api.Member) api.Member {
 	attributes := maps.Clone(m.Attributes)
 	maps.DeleteFunc(attributes, func(name, _ string) bool { return !slices.Contains(publicAttributes, name) })
 	return api.Member{ID: m.ID, Name: m.Name, Address: m.Address, Via: m.Via, Status: m.Status, Role: m.Role, Zone: m.Zone, Attributes: attributes,
-		Version: m.Version, Note: withheld(m.Note), Relays: m.Relays, Sick: m.Sick, RTT: m.RTT, ClockOffset: m.ClockOffset}
+		Version: m.Version, Note: redact(m.Note), Relays: m.Relays, Sick: m.Sick, RTT: m.RTT, ClockOffset: m.ClockOffset}
 }
 
 func publicStatus(s api.Status) api.Status {
 	return api.Status{Cluster: s.Cluster, Leader: s.Leader, System: s.System, Generation: s.Generation, Settled: s.Settled, Outcome: s.Outcome,
-		Why: withheld(s.Why), Index: s.Index, Stale: s.Stale, Instances: each(s.Instances, publicInstance)}
+		Why: redact(s.Why), Index: s.Index, Stale: s.Stale, Instances: mapSlice(s.Instances, publicInstance)}
 }
 
 func publicInstance(i api.Instance) api.Instance {
-	return api.Instance{System: i.System, Service: i.Service, Node: i.Node, Address: i.Address, Container: i.Container, Phase: i.Phase, Reason: withheld(i.Reason),
+	return api.Instance{System: i.System, Service: i.Service, Node: i.Node, Address: i.Address, Container: i.Container, Phase: i.Phase, Reason: redact(i.Reason),
 		Generation: i.Generation, Ports: i.Ports, PID: i.PID, Health: i.Health, Since: i.Since, Row: i.Row, Obsolete: i.Obsolete, Managed: i.Managed,
 		Attempts: i.Attempts, Restarts: i.Restarts}
 }
 
 func publicEvent(e api.Event) api.Event {
 	if !slices.Contains(publicEvents, e.Kind) || e.System != "" {
-		e.Message = withheld(e.Message)
+		e.Message = redact(e.Message)
 	}
 	return api.Event{At: e.At, Node: e.Node, Kind: e.Kind, System: e.System, Service: e.Service, Message: e.Message}
 }
 
-// causes matches the kernel's errors and other fixed phrases.
-var causes = sync.OnceValue(func() *regexp.Regexp {
+// knownErrorPhrases matches the kernel's errors and other fixed phrases.
+var knownErrorPhrases = sync.OnceValue(func() *regexp.Regexp {
 	const lastErrno = 133
 	phrases := []string{`exit(ed with)? (status|code) \d{1,3}`, `SIG(KILL|TERM|SEGV|ABRT|BUS)`, "deadline exceeded", "context canceled", "timeout", "no answer",
 		"no leader", "no quorum", "no such host", "out of memory", "health check", "certificate", "unreachable", "damaged", "panic", "EOF"}
@@ -122,11 +122,11 @@ var causes = sync.OnceValue(func() *regexp.Regexp {
 	return regexp.MustCompile(`\b(` + strings.Join(phrases, "|") + `)\b`)
 })
 
-// withheld returns the causes that text names, and nothing else of it.
-func withheld(text string) string {
+// redact reduces text to the known error phrases in it.
+func redact(text string) string {
 	const maxCauses = 4
 	if text == "" {
 		return ""
 	}
-	return "[" + strings.Join(append([]string{"withheld"}, causes().FindAllString(text, maxCauses)...), "; ") + "]"
+	return "[" + strings.Join(append([]string{"withheld"}, knownErrorPhrases().FindAllString(text, maxCauses)...), "; ") + "]"
 }

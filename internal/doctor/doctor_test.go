@@ -17,7 +17,7 @@ import (
 func sound() Observed {
 	return Observed{
 		Node: &Node{Settings: Settings{Dir: "/it's data", Bind: ":7878"}, Member: true, PortTried: true, Keeper: Keeper{Runs: true},
-			Machine: &Machine{Root: true, Features: map[Code]error{}, OpenFiles: fewOpenFiles, UDPBuffer: WantedUDPBuffer, ClockSynchronised: true},
+			Machine: &Machine{Root: true, Features: map[Code]error{}, OpenFiles: minOpenFiles, UDPBuffer: WantedUDPBuffer, ClockSynchronised: true},
 			Disk:    &Disk{Path: "/it's data", Size: 100, Free: 50, Reserve: 5}},
 		Peers: []Peer{{Address: "it's:7878", MTU: 1260, Known: Known{ID: "b"}, Found: Found{PresentedID: "b", DirectMTU: 1228, RelayMTU: 1260}}},
 	}
@@ -78,7 +78,7 @@ func TestJudge(t *testing.T) {
 		{CodePeerClock, Failure, func() { p.ClockOffset = new(time.Hour) }},
 		{CodePeerClock, Failure, func() { p.ValidFrom = o.Time.Add(time.Second) }},
 	}
-	for _, f := range features {
+	for _, f := range optionalFeatures {
 		faults = append(faults, fault{f.code, Warning, func() { n.Machine.Features[f.code] = failed }})
 	}
 	for i, want := range faults {

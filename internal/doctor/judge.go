@@ -16,25 +16,25 @@ import (
 
 // Judge returns the findings in a fixed order: machine, disk, node, peers, cluster.
 func Judge(o Observed) Report {
-	j := &judge{Observed: o}
+	j := &checker{Observed: o}
 	r := Report{Version: o.Version, Platform: o.Platform, Time: o.Time}
 	if n := o.Node; n != nil {
 		if n.Machine != nil {
 			r.Kernel = n.Machine.Kernel
-			j.machine(*n.Machine)
-			j.disk(*n.Disk)
+			j.checkMachine(*n.Machine)
+			j.checkDisk(*n.Disk)
 		}
-		j.node(*n)
+		j.checkNode(*n)
 	} else {
-		j.login(*o.Login)
+		j.checkLogin(*o.Login)
 	}
 	for _, p := range o.Peers {
 		if !p.Self {
 			r.Peers = append(r.Peers, p)
-			j.peer(p)
+			j.checkPeer(p)
 		}
 	}
-	j.cluster(o.Cluster)
+	j.checkCluster(o.Cluster)
 	for _, f := range j.findings {
 		r.Findings = append(r.Findings, *f)
 		switch f.Status {
@@ -47,12 +47,12 @@ func Judge(o Observed) Report {
 	return r
 }
 
-type judge struct {
+type checker struct {
 	Observed
 	findings []*Finding
 }
 
-func (j *judge) addf(code Code, status Status, format string, args ...any) *Finding {
+func (j *checker) addf(code Code, status Status, format string, args ...any) *Finding {
 	f := &Finding{Code: code, Status: status, Message: fmt.Sprintf(format, args...)}
 	j.findings = append(j.findings, f)
 	return f
@@ -60,14 +60,14 @@ func (j *judge) addf(code Code, status Status, format string, args ...any) *Find
 
 func (f *Finding) advise(effect, remedy string) { f.Effect, f.Remedy = effect, remedy }
 
-const noStart = "The agent will not start."
+const effectAgentWontStart = "The agent will not start."
 
-func (j *judge) node(n Node) {
+func (j *checker) checkNode(n Node) {
 	switch {
 	case n.ConfigErr != nil && n.File != "":
-		j.addf(CodeConfig, Failure, "%v", n.ConfigErr).advise(noStart, "${EDITOR:-vi} "+shellword.Quote(n.File))
+		j.addf(CodeConfig, Failure, "%v", n.ConfigErr).advise(effectAgentWontStart, "${EDITOR:-vi} "+shellword.Quote(n.File))
 	case n.ConfigErr != nil:
-		j.addf(CodeConfig, Failure, "%v", n.ConfigErr).advise(noStart, "isonomia agent --help")
+		j.addf(CodeConfig, Failure, "%v", n.ConfigErr).advise(effectAgentWontStart, "isonomia agent --help")
 	case n.File != "":
 		j.addf(CodeConfig, OK, "%s is valid", n.File)
 	}
@@ -77,26 +77,26 @@ func (j *judge) node(n Node) {
 	}
 	switch {
 	case n.IdentityErr != nil:
-		j.addf(CodeIdentity, Failure, "%v", n.IdentityErr).advise(noStart, "ls -l "+shellword.Quote(n.Dir)+`  # see "A data directory is damaged" in docs/guides/RUNBOOK.md`)
+		j.addf(CodeIdentity, Failure, "%v", n.IdentityErr).advise(effectAgentWontStart, "ls -l "+shellword.Quote(n.Dir)+`  # see "A data directory is damaged" in docs/guides/RUNBOOK.md`)
 	case n.Member:
 		j.addf(CodeIdentity, OK, "the node's key and its cluster.json file are valid")
 	}
-	j.port(n)
-	j.nodePorts(n)
-	j.agent(n)
+	j.checkPort(n)
+	j.checkNodePorts(n)
+	j.checkAgent(n)
 	switch k := n.Keeper; {
 	case k.Err != nil:
-		j.addf(CodeKeeper, Failure, "the keeper does not answer (the keeper process supervises this node's services): %v", k.Err).advise(noServices, "sudo tail "+shellword.Quote(n.Dir+"/keeper.log"))
+		j.addf(CodeKeeper, Failure, "the keeper does not answer (the keeper process supervises this node's services): %v", k.Err).advise(effectNoServices, "sudo tail "+shellword.Quote(n.Dir+"/keeper.log"))
 	case k.Runs:
 		j.addf(CodeKeeper, OK, "the keeper process answers (pid %d)", k.PID)
 	case j.Cluster.Err == nil && n.Owner == "":
-		j.addf(CodeKeeper, Failure, "the agent has no keeper process to supervise this node's services").advise(noServices, "sudo tail "+shellword.Quote(n.Dir+"/keeper.log"))
+		j.addf(CodeKeeper, Failure, "the agent has no keeper process to supervise this node's services").advise(effectNoServices, "sudo tail "+shellword.Quote(n.Dir+"/keeper.log"))
 	}
 }
 
-const noServices = "No service can be started or stopped on this node."
+const effectNoServices = "No service can be started or stopped on this node."
 
-func (j *judge) nodePorts(n Node) {
+func (j *checker) checkNodePorts(n Node) {
 	switch {
 	case n.CloseNodePorts:
 		j.addf(CodeNodePorts, OK, "the ports of this machine's own programs are closed to containers")
@@ -110,7 +110,7 @@ func (j *judge) nodePorts(n Node) {
 	}
 }
 
-func (j *judge) port(n Node) {
+func (j *checker) checkPort(n Node) {
 	_, port, _ := net.SplitHostPort(n.Bind)
 	self := slices.IndexFunc(j.Peers, func(p Peer) bool { return p.Self })
 	switch {
@@ -121,15 +121,15 @@ func (j *judge) port(n Node) {
 			advise("Other nodes cannot connect to this node, unless the advertised address belongs to a NAT router that forwards the port.", "ip -brief address  # compare with --advertise, and check the firewall")
 	case !n.PortTried:
 	case errors.Is(n.PortErr, syscall.EADDRINUSE):
-		j.addf(CodePort, Failure, "another program uses UDP %s", n.Bind).advise(noStart, "sudo ss -ulpn sport = "+shellword.Quote(":"+port)+"  # stop that program, or choose another --bind")
+		j.addf(CodePort, Failure, "another program uses UDP %s", n.Bind).advise(effectAgentWontStart, "sudo ss -ulpn sport = "+shellword.Quote(":"+port)+"  # stop that program, or choose another --bind")
 	case n.PortErr != nil:
-		j.addf(CodePort, Failure, "%v", n.PortErr).advise(noStart, "ip -brief address  # give --bind one of the listed addresses, and a port above 1023")
+		j.addf(CodePort, Failure, "%v", n.PortErr).advise(effectAgentWontStart, "ip -brief address  # give --bind one of the listed addresses, and a port above 1023")
 	default:
 		j.addf(CodePort, OK, "UDP %s is free", n.Bind)
 	}
 }
 
-func (j *judge) agent(n Node) {
+func (j *checker) checkAgent(n Node) {
 	const unmanaged = "This node does not take part in the cluster, and Isonomia does not repair the services on this node."
 	command := "isonomia agent --data " + shellword.Quote(n.Dir)
 	if n.File != "" {
@@ -162,7 +162,7 @@ func (j *judge) agent(n Node) {
 	}
 }
 
-func (j *judge) login(l Login) {
+func (j *checker) checkLogin(l Login) {
 	const effect = "Commands on this computer cannot reach the cluster."
 	switch err := cmp.Or(l.Err, j.Cluster.Err); {
 	case err == nil:
@@ -174,7 +174,7 @@ func (j *judge) login(l Login) {
 	}
 }
 
-func (j *judge) cluster(c Cluster) {
+func (j *checker) checkCluster(c Cluster) {
 	switch {
 	case c.Err != nil:
 	case c.QueryErr != nil:
@@ -203,7 +203,7 @@ func withoutPath(err error) error {
 	return err
 }
 
-func rounded(d time.Duration) string {
+func formatDuration(d time.Duration) string {
 	if d >= time.Second {
 		return d.Round(100 * time.Millisecond).String()
 	}

@@ -14,26 +14,26 @@ import (
 )
 
 const (
-	fewOpenFiles = 8192                   // the keeper then relays about a thousand connections
-	slowSync     = 100 * time.Millisecond // several times that of a rotating disk
-	stalledSync  = 2 * time.Second        // a leader is replaced
-	littleSpace  = 4                      // times the node's reserve
+	minOpenFiles          = 8192                   // with fewer, the keeper can relay less than about a thousand connections
+	slowSync              = 100 * time.Millisecond // several times that of a rotating disk
+	stalledSync           = 2 * time.Second        // at this latency a raft leader loses its office
+	lowSpaceReserveFactor = 4                      // warn if the free space is below this multiple of the node's reserve
 
-	asRoot    = "sudo isonomia doctor  # and run the agent as root"
-	delegated = "systemd-run --user --scope -p Delegate=yes isonomia doctor  # and start the agent the same way"
-	syncClock = "sudo timedatectl set-ntp true"
+	remedyRunAsRoot      = "sudo isonomia doctor  # and run the agent as root"
+	remedyDelegateCgroup = "systemd-run --user --scope -p Delegate=yes isonomia doctor  # and start the agent the same way"
+	remedySyncClock      = "sudo timedatectl set-ntp true"
 )
 
-// features are what a node can do without, so a missing one is a warning.
-var features = []struct {
+// optionalFeatures are the kernel features that a node can do without, so a missing one is a warning.
+var optionalFeatures = []struct {
 	code               Code
 	has, lacks, effect string
-	remedy, forUsers   string // the second, if any, without root
+	remedy, forUsers   string // forUsers, if set, replaces remedy when the command does not run as root
 }{
 	{CodePidfd, "pidfds work", "pidfds do not work", "The keeper process, which supervises services, must relay all connections, and may be unable to stop leftover processes.",
 		"uname -r  # needs Linux 5.6; a container needs CAP_SYS_PTRACE", ""},
 	{CodeNamespaces, "network and process namespaces work", "no namespaces can be created", "Restore drills do not run on this machine, and builds are not isolated.",
-		"sysctl user  # none of the listed namespace limits may be 0; a container needs CAP_SYS_ADMIN", asRoot},
+		"sysctl user  # none of the listed namespace limits may be 0; a container needs CAP_SYS_ADMIN", remedyRunAsRoot},
 	{CodeMounts, "services get a private /tmp", "file systems cannot be mounted for services", "Services share /tmp, and container images do not run on this machine.",
 		"sysctl user.max_mnt_namespaces  # must not be 0; a container needs CAP_SYS_ADMIN", ""},
 	{CodeOverlay, "container images can be mounted", "no overlay file system can be mounted", "Container images do not run on this machine.",
@@ -41,27 +41,27 @@ var features = []struct {
 	{CodeAppArmor, "container images get an AppArmor profile of their own", "the AppArmor profile for container images cannot be loaded", "Images run, but the machine's profile for a program also restricts an image's program at the same path.",
 		"sudo apt-get install apparmor  # needs AppArmor 3.0; then restart the affected services", ""},
 	{CodeBPF, "the kernel can route connections to services with BPF", "BPF programs cannot be loaded", "The keeper process relays connections instead of the kernel. Relaying is slower, and services do not see their clients' addresses.",
-		"uname -r  # needs Linux 5.9; a container needs CAP_BPF and CAP_NET_ADMIN", asRoot},
+		"uname -r  # needs Linux 5.9; a container needs CAP_BPF and CAP_NET_ADMIN", remedyRunAsRoot},
 	{CodeCgroups, "processes can be started in a cgroup v2", "cgroup v2 cannot be used", "A process that detaches can outlive its service, and services with `to` in a port block do not start.",
-		"grep cgroup2 /proc/mounts; cat /sys/fs/cgroup/cgroup.type  # needs Linux 5.14, and a mount that is rw and not threaded; if there is no cgroup2 mount, boot with systemd.unified_cgroup_hierarchy=1", delegated},
+		"grep cgroup2 /proc/mounts; cat /sys/fs/cgroup/cgroup.type  # needs Linux 5.14, and a mount that is rw and not threaded; if there is no cgroup2 mount, boot with systemd.unified_cgroup_hierarchy=1", remedyDelegateCgroup},
 	{CodePortMap, "fixed ports of programs can be mapped", "ports cannot be mapped", "Services with `to` in a port block do not start.",
 		"uname -r  # needs Linux 5.8; a container needs CAP_BPF and CAP_NET_ADMIN", ""},
 	{CodeClosedPorts, "services can reach each other by name, and ports can be closed to outside machines", "ports cannot be closed to machines outside the cluster", "Other machines can reach every service port on this node. The node's services cannot reach other services by name, and their connections are not encrypted.",
-		"uname -r  # needs Linux 5.14 and cgroup v2; a container needs CAP_SYS_ADMIN and CAP_NET_ADMIN", asRoot},
+		"uname -r  # needs Linux 5.14 and cgroup v2; a container needs CAP_SYS_ADMIN and CAP_NET_ADMIN", remedyRunAsRoot},
 	{CodeSecrets, "secrets can be kept in memory", "neither /run nor /dev/shm is a writable tmpfs", "Services with secrets do not start on this machine.",
 		"sudo mount -t tmpfs tmpfs /dev/shm", ""},
 }
 
-// ErrRefused is the result of a trial that gives no reason.
+// ErrRefused is the result of a failed feature test that gives no reason.
 var ErrRefused = errors.New("refused")
 
-func (j *judge) machine(m Machine) {
+func (j *checker) checkMachine(m Machine) {
 	if m.Root {
 		j.addf(CodeUser, OK, "running as root, so each service gets its own user")
 	} else {
-		j.addf(CodeUser, Warning, "not running as root").advise("Services can read each other's files and the node's key. Container images and `to` in a port block do not work.", asRoot)
+		j.addf(CodeUser, Warning, "not running as root").advise("Services can read each other's files and the node's key. Container images and `to` in a port block do not work.", remedyRunAsRoot)
 	}
-	for _, f := range features {
+	for _, f := range optionalFeatures {
 		if !m.Root && f.forUsers != "" {
 			f.remedy = f.forUsers
 		}
@@ -74,21 +74,21 @@ func (j *judge) machine(m Machine) {
 			j.addf(f.code, OK, "%s", f.has)
 		}
 	}
-	j.containers(m.Containers)
-	j.mirror(m)
-	j.limits(m)
+	j.checkContainers(m.Containers)
+	j.checkMirror(m)
+	j.checkLimits(m)
 	switch {
 	case m.ClockErr != nil:
 		j.addf(CodeClock, Note, "the kernel does not say whether the clock is synchronised: %v", m.ClockErr)
 	case m.ClockSynchronised:
 		j.addf(CodeClock, OK, "the clock is synchronised")
 	default:
-		j.addf(CodeClock, Warning, "the clock is not synchronised").advise("As the clock drifts, scheduled tasks run at the wrong time, and logs from several nodes appear in the wrong order.", syncClock)
+		j.addf(CodeClock, Warning, "the clock is not synchronised").advise("As the clock drifts, scheduled tasks run at the wrong time, and logs from several nodes appear in the wrong order.", remedySyncClock)
 	}
 }
 
-// mirror does not warn, because most nodes have no use for one.
-func (j *judge) mirror(m Machine) {
+// checkMirror reports whether DRBD works. A failure is only a note, because most nodes need no mirror.
+func (j *checker) checkMirror(m Machine) {
 	switch err, tried := m.Features[CodeMirror]; {
 	case err != nil:
 		j.addf(CodeMirror, Note, "this machine cannot have a mirror (a disk that DRBD replicates to another node): %v", err)
@@ -97,7 +97,7 @@ func (j *judge) mirror(m Machine) {
 	}
 }
 
-func (j *judge) containers(c *Containers) {
+func (j *checker) checkContainers(c *Containers) {
 	switch {
 	case c == nil:
 	case c.Err == nil:
@@ -128,18 +128,18 @@ func controllerRemedy(resources []string) string {
 	return "cat /proc/cmdline /sys/fs/cgroup/cgroup.controllers  # needs the controllers cpu, memory and pids; boot without cgroup_disable, and with cgroup_enable=memory"
 }
 
-func (j *judge) limits(m Machine) {
+func (j *checker) checkLimits(m Machine) {
 	if len(m.UnlimitedResources) == 0 {
 		j.addf(CodeLimits, OK, "cgroups can limit cores, memory and tasks")
 	} else {
-		remedy := delegated
+		remedy := remedyDelegateCgroup
 		if m.Root {
 			remedy = controllerRemedy(m.UnlimitedResources)
 		}
 		j.addf(CodeLimits, Warning, "no cgroup controller is available to limit %s", strings.Join(m.UnlimitedResources, ", ")).
 			advise("Containers run without limits on these resources. Other services can be limited only per process, if at all.", remedy)
 	}
-	if m.OpenFiles < fewOpenFiles {
+	if m.OpenFiles < minOpenFiles {
 		j.addf(CodeOpenFiles, Warning, "a process may have only %d open files", m.OpenFiles).
 			advise("Connections wait or fail under load.", "sudo prlimit --nofile=1048576 --pid $$  # then start the agent; in a systemd unit, set LimitNOFILE")
 	} else {
@@ -153,7 +153,7 @@ func (j *judge) limits(m Machine) {
 	}
 }
 
-func (j *judge) disk(d Disk) {
+func (j *checker) checkDisk(d Disk) {
 	const noWrites = "The node cannot store anything, and accepts no services."
 	dir := j.Node.Dir
 	if d.Stalls {
@@ -166,11 +166,11 @@ func (j *judge) disk(d Disk) {
 	} else {
 		j.addf(CodeDataWrite, Failure, "%s cannot be written: %v", dir, withoutPath(d.WriteErr)).advise(noWrites, writeRemedy(d.WriteErr, dir, mount))
 	}
-	j.room(CodeDataSpace, d.Size, d.Free, d.Reserve, words.ByteSize(d.Free)+" of "+words.ByteSize(d.Size), "sudo du -xh -d 2 "+mount+" | sort -h | tail")
-	j.room(CodeDataInodes, int64(d.Inodes), int64(d.InodesFree), int64(d.InodesReserve), fmt.Sprintf("%d of %d inodes", d.InodesFree, d.Inodes),
+	j.checkFreeSpace(CodeDataSpace, d.Size, d.Free, d.Reserve, words.ByteSize(d.Free)+" of "+words.ByteSize(d.Size), "sudo du -xh -d 2 "+mount+" | sort -h | tail")
+	j.checkFreeSpace(CodeDataInodes, int64(d.Inodes), int64(d.InodesFree), int64(d.InodesReserve), fmt.Sprintf("%d of %d inodes", d.InodesFree, d.Inodes),
 		"sudo du -x --inodes -d 2 "+mount+" | sort -n | tail")
 	if d.WriteErr == nil {
-		j.fileSystem(d, mount)
+		j.checkFileSystem(d, mount)
 	}
 	for _, closed := range d.Closed {
 		j.addf(CodeDataAccess, Warning, "other users cannot enter %s", closed).advise("Services may be unable to access their program files and their data.", "sudo chmod o+x "+shellword.Quote(closed))
@@ -189,19 +189,19 @@ func writeRemedy(err error, dir, mount string) string {
 	return "namei -l " + shellword.Quote(dir) + "  # or choose another --data"
 }
 
-func (j *judge) room(code Code, total, free, reserve int64, amount, remedy string) {
+func (j *checker) checkFreeSpace(code Code, total, free, reserve int64, amount, remedy string) {
 	switch {
 	case total <= 0: // the file system sets no limit
 	case free < max(reserve, 1):
 		j.addf(code, Failure, "only %s are free", amount).advise("The node accepts no new services, packages or snapshots.", remedy)
-	case free < littleSpace*reserve:
+	case free < lowSpaceReserveFactor*reserve:
 		j.addf(code, Warning, "only %s are free", amount).advise("If the disk fills further, the node will stop accepting new services, packages and snapshots.", remedy)
 	default:
 		j.addf(code, OK, "%s are free", amount)
 	}
 }
 
-func (j *judge) fileSystem(d Disk, mount string) {
+func (j *checker) checkFileSystem(d Disk, mount string) {
 	const otherDisk = "df -h -t ext4 -t xfs -t btrfs  # put --data on one of the listed file systems"
 	if d.ExecErr != nil {
 		j.addf(CodeDataExec, Failure, "programs cannot be run from the data directory: %v", withoutPath(d.ExecErr)).advise("Services whose programs are stored in the data directory do not start.", "sudo mount -o remount,exec "+mount)
@@ -214,7 +214,7 @@ func (j *judge) fileSystem(d Disk, mount string) {
 		j.addf(CodeDataExchange, OK, "directories can be exchanged atomically")
 	}
 	const busyDisk = "vmstat 1 5  # if the disk is not busy, put --data on a faster disk"
-	switch took := "fsync takes " + rounded(d.Sync); {
+	switch took := "fsync takes " + formatDuration(d.Sync); {
 	case d.InMemory:
 		j.addf(CodeDataSync, Warning, "the data directory is in memory").advise("A reboot loses the node's identity and the data of its services.", otherDisk)
 	case d.Sync >= stalledSync:

@@ -12,24 +12,24 @@ import (
 )
 
 const (
-	slowRoundTrip  = 500 * time.Millisecond // gossip waits so long for an answer
-	maxClockOffset = 5 * time.Second        // as for the problem clock_offset
-	certificateLag = time.Hour              // a new certificate is valid from so long ago
+	slowRoundTrip         = 500 * time.Millisecond // gossip's timeout for an answer
+	maxClockOffset        = 5 * time.Second        // as for the problem clock_offset
+	certificateBackdating = time.Hour              // a new certificate is backdated by this much
 )
 
-func (j *judge) peer(p Peer) {
+func (j *checker) checkPeer(p Peer) {
 	first := len(j.findings)
-	if j.peerUDP(p) {
-		j.peerMTU(p)
+	if j.checkPeerUDP(p) {
+		j.checkPeerMTU(p)
 	}
-	j.peerClock(p)
+	j.checkPeerClock(p)
 	for _, f := range j.findings[first:] {
 		f.Peer = cmp.Or(p.Name, p.Address)
 	}
 }
 
-// ifUnreachable says how bad it is that the trial did not reach p. The agent may have a way that the trial has not.
-func (j *judge) ifUnreachable(p Peer) (status Status, effect string) {
+// ifUnreachable returns the severity of failing to reach p, and its effect. The agent may still reach p by a route that this test lacks.
+func (j *checker) ifUnreachable(p Peer) (status Status, effect string) {
 	switch {
 	case j.Login != nil && j.Cluster.Err == nil && p.ID != "":
 		return Warning, "Commands from this computer work only while another manager node is reachable."
@@ -43,8 +43,8 @@ func (j *judge) ifUnreachable(p Peer) (status Status, effect string) {
 	return Failure, "This machine cannot connect to that node."
 }
 
-// peerUDP reports whether a node answers.
-func (j *judge) peerUDP(p Peer) bool {
+// checkPeerUDP reports whether a node answers.
+func (j *checker) checkPeerUDP(p Peer) bool {
 	const compare = "isonomia members  # run this on a cluster member, and compare the addresses"
 	status, effect := j.ifUnreachable(p)
 	host, _, _ := net.SplitHostPort(p.Address)
@@ -58,21 +58,21 @@ func (j *judge) peerUDP(p Peer) bool {
 	case p.PortBlocked:
 		_, own, _ := net.SplitHostPort(j.Node.Bind)
 		j.addf(CodePeerUDP, Failure, "the other node's packets reach this machine, but not the agent's port at %s", j.Node.Bind).
-			advise("The agent will not receive packets from that node.", j.openPort(own)+" on this machine; also check --bind")
+			advise("The agent will not receive packets from that node.", j.openPortCommand(own)+" on this machine; also check --bind")
 	case p.Via != "":
 		_, own, _ := net.SplitHostPort(j.Node.Bind)
-		j.addf(CodePeerUDP, Warning, "%s answers this machine, but its packets do not reach the agent's port", p.Address).advise(effect, j.openPort(own)+" on this machine")
+		j.addf(CodePeerUDP, Warning, "%s answers this machine, but its packets do not reach the agent's port", p.Address).advise(effect, j.openPortCommand(own)+" on this machine")
 	case p.RTT > slowRoundTrip:
-		j.addf(CodePeerUDP, Warning, "a round trip to %s takes %s", p.Address, rounded(p.RTT)).advise("Nodes may wrongly conclude that another node has failed.", "tracepath -n "+shellword.Quote(host))
+		j.addf(CodePeerUDP, Warning, "a round trip to %s takes %s", p.Address, formatDuration(p.RTT)).advise("Nodes may wrongly conclude that another node has failed.", "tracepath -n "+shellword.Quote(host))
 	case p.RTT == 0:
 		j.addf(CodePeerUDP, OK, "%s answers small packets", p.Address)
 	default:
-		j.addf(CodePeerUDP, OK, "%s answers in %s", p.Address, rounded(p.RTT))
+		j.addf(CodePeerUDP, OK, "%s answers in %s", p.Address, formatDuration(p.RTT))
 	}
 	return p.Err == nil
 }
 
-func (j *judge) reachRemedy(p Peer) string {
+func (j *checker) reachRemedy(p Peer) string {
 	host, port, _ := net.SplitHostPort(p.Address)
 	switch {
 	case errors.As(p.Err, new(*net.DNSError)):
@@ -84,11 +84,11 @@ func (j *judge) reachRemedy(p Peer) string {
 	case errors.Is(p.Err, syscall.ENETUNREACH), errors.Is(p.Err, syscall.EHOSTUNREACH):
 		return "ip route get " + shellword.Quote(host) + "  # and check that the machine is on"
 	}
-	return j.openPort(port) + " on both machines and in any firewall between them; also check that the other machine is on"
+	return j.openPortCommand(port) + " on both machines and in any firewall between them; also check that the other machine is on"
 }
 
-// openPort returns a command that ends in a comment, to which the caller adds where to run it.
-func (j *judge) openPort(port string) string {
+// openPortCommand returns a command that ends in a comment, to which the caller adds where to run it.
+func (j *checker) openPortCommand(port string) string {
 	rule := shellword.Quote(port + "/udp")
 	if j.Node != nil {
 		if command := health.OpenPortCommand(j.Node.Firewall, rule); command != "" {
@@ -98,7 +98,7 @@ func (j *judge) openPort(port string) string {
 	return "sudo nft list ruleset  # allow " + rule
 }
 
-func (j *judge) peerMTU(p Peer) {
+func (j *checker) checkPeerMTU(p Peer) {
 	host, _, _ := net.SplitHostPort(p.Address)
 	remedy := "tracepath -n " + shellword.Quote(host) + "  # raise the MTU of the narrowest link to 1280"
 	if p.Status == "alive" { // gossip's probes are small, so that proves nothing
@@ -116,9 +116,9 @@ func (j *judge) peerMTU(p Peer) {
 	}
 }
 
-func (j *judge) peerClock(p Peer) {
-	const remedy, refused = syncClock + "  # on both machines", "Certificates are refused, so joins and logins fail."
-	if p.ClockOffset == nil { // a stranger sees only the certificate
+func (j *checker) checkPeerClock(p Peer) {
+	const remedy, refused = remedySyncClock + "  # on both machines", "Certificates are refused, so joins and logins fail."
+	if p.ClockOffset == nil { // a machine that is not a member sees only the certificate
 		if p.PresentedID != "" && (j.Time.Before(p.ValidFrom) || j.Time.After(p.ValidUntil)) {
 			j.addf(CodePeerClock, Failure, "the other node's certificate is valid from %s to %s, but this machine's clock shows %s",
 				p.ValidFrom.Format(time.RFC3339), p.ValidUntil.Format(time.RFC3339), j.Time.Format(time.RFC3339)).advise(refused, remedy)
@@ -129,8 +129,8 @@ func (j *judge) peerClock(p Peer) {
 	if *p.ClockOffset < 0 {
 		side = "behind"
 	}
-	switch text := "the other node's clock is " + rounded(offset) + " " + side; {
-	case offset >= certificateLag:
+	switch text := "the other node's clock is " + formatDuration(offset) + " " + side; {
+	case offset >= certificateBackdating:
 		j.addf(CodePeerClock, Failure, "%s", text).advise(refused, remedy)
 	case offset > maxClockOffset:
 		j.addf(CodePeerClock, Warning, "%s", text).advise("Scheduled tasks run at the wrong time, and logs from several nodes appear in the wrong order.", remedy)

@@ -20,17 +20,17 @@ var (
 
 // publicLog returns the public part of a log in either format of log/slog.
 func publicLog(text string) (records []LogRecord) {
-	for _, line := range newest(slices.Collect(strings.Lines(text))) {
+	for _, line := range newestRecords(slices.Collect(strings.Lines(text))) {
 		fields, r := parseLogLine(strings.TrimSpace(line)), LogRecord{}
 		// net/http's messages are not constants: they have the value of a panic.
 		if fields["time"] == "" || fields["level"] == "" || strings.HasPrefix(fields["msg"], "http") {
-			fields = map[string]string{"msg": withheld(line)}
+			fields = map[string]string{"msg": redact(line)}
 		}
 		for key, value := range fields {
 			if slices.Contains(publicKeys, key) {
 				r[key] = value
 			} else if slices.Contains(causeKeys, key) {
-				r[key] = withheld(value)
+				r[key] = redact(value)
 			}
 		}
 		records = append(records, r)

@@ -7,7 +7,7 @@ import (
 	"github.com/isonomia-mesh/isonomia/node/api"
 )
 
-// Observed holds the results of all trials.
+// Observed holds the results of all tests.
 type Observed struct {
 	Version, Platform string
 	Time              time.Time
@@ -23,16 +23,16 @@ type Node struct {
 	Settings
 	ConfigErr error
 
-	Owner   string   // of the node, if that is another user. This user's trials would say nothing about it
+	Owner   string   // the user who owns the node, if not the current user, whose tests would then be meaningless
 	Machine *Machine // nil if there is an Owner
-	Disk    *Disk    // the same
+	Disk    *Disk    // nil if there is an Owner
 
 	Member         bool
 	Left           bool
 	IdentityErr    error
 	PortErr        error
 	PortTried      bool
-	Firewall       string // the program that manages it; "" if none is known
+	Firewall       string // the program that manages the firewall, or "" if none is known
 	ActiveFirewall string // the one that drops incoming connections by default; "" if none is seen
 	Unit           bool   // systemd has a unit for the agent
 
@@ -40,7 +40,7 @@ type Node struct {
 	Keeper Keeper
 }
 
-// Settings are those of an agent that are never secret.
+// Settings holds the agent's settings that are never secret.
 type Settings struct {
 	File              string   `json:"file,omitempty"`
 	Dir               string   `json:"data"`
@@ -57,7 +57,7 @@ type Settings struct {
 	CloseNodePorts    bool     `json:"close_node_ports,omitempty"`
 }
 
-// Process is an agent's.
+// Process describes the agent's process.
 type Process struct {
 	Runs    bool
 	PID     int // 0 if it is hidden from this process
@@ -76,21 +76,21 @@ type Keeper struct {
 type Machine struct {
 	Kernel             string
 	Root               bool
-	Features           map[Code]error // of those that were tried
+	Features           map[Code]error // results of the features that were tested
 	OpenFiles          uint64         // the agent's limit, if it runs
-	UDPBuffer          int            // bytes; the smaller of the two
+	UDPBuffer          int            // the smaller of the send and receive buffers, in bytes
 	ClockSynchronised  bool
 	ClockErr           error
 	UnlimitedResources []string
 	Containers         *Containers // nil: not tried
 }
 
-// Containers is the result of running one.
+// Containers is the result of running a test container.
 type Containers struct {
-	Runtime      string // the one that works, or ""
-	Err          error  // why the others do not
-	LacksRuntime bool   // none is installed
-	RuntimeFails bool   // the trial has got as far as running one
+	Runtime      string // the runtime that works, or ""
+	Err          error  // why the other runtimes fail
+	LacksRuntime bool   // no runtime is installed
+	RuntimeFails bool   // a runtime was run, and failed
 }
 
 // WantedUDPBuffer is what quic-go asks for, in bytes.
@@ -110,19 +110,19 @@ type Disk struct {
 // Login is a person's access from this machine.
 type Login struct {
 	Name, Role string
-	Err        error // of reading it
+	Err        error // the error of reading the login
 }
 
 // Cluster is what the API answered.
 type Cluster struct {
 	Err      error // no answer at all
 	Version  api.Version
-	QueryErr error // of what follows
+	QueryErr error // the error of querying Members and Overview
 	Members  []api.Member
 	Overview api.Overview
 }
 
-// Peer is a node, and the way to it. Sizes are those of IP packets.
+// Peer is another node, with the results of testing the connection to it. Sizes are those of IP packets.
 type Peer struct {
 	Name        string         `json:"name,omitempty"`
 	Address     string         `json:"address"`
@@ -134,14 +134,14 @@ type Peer struct {
 	Found `json:"-"`
 }
 
-// Known is what is known of a peer before the trial.
+// Known holds what is known of a peer before the connection test.
 type Known struct {
 	ID          string
 	Status, Via string // as in api.Member; "" without an agent
 	Self        bool
 }
 
-// Found is the rest of a trial's result.
+// Found holds the remaining results of the connection test.
 type Found struct {
 	Err                   error
 	NoNode                bool

@@ -1,7 +1,7 @@
-// Package doctor finds out whether a machine can be a node, or a login reaches its cluster.
+// Package doctor checks whether a machine can be a node, or whether a login reaches its cluster.
 //
-// Trials fill an Observed: ask.go those of the network and the API, node/internal/machine those that need Linux. Judge
-// is pure, and makes a Report of it. NewBundle selects what may be shown to strangers.
+// Tests fill an Observed: ask.go tests the network and the API, and node/internal/machine tests Linux features. Judge, which is pure, turns the
+// results into a Report. NewBundle selects what is safe to share.
 package doctor
 
 import "time"

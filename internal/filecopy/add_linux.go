@@ -27,7 +27,7 @@ func Add(r io.Reader, root *os.Root) error {
 			return err
 		}
 		file := path.Clean(h.Name)
-		_ = root.Remove(unfinished(file)) // there rarely is one
+		_ = root.Remove(tempName(file)) // usually there is no such leftover
 		if found, err := root.Lstat(file); err == nil && found.IsDir() && h.Typeflag == tar.TypeDir {
 			continue
 		}
@@ -52,22 +52,22 @@ func addEntry(root *os.Root, file string, h *tar.Header, content io.Reader) erro
 	case tar.TypeReg, tar.TypeGNUSparse:
 		return addRegular(root, file, h, content)
 	}
-	return errSpecial
+	return errSpecialFile
 }
 
-// unfinished returns the name under which an entry is made. It is always the same, so that a second Add removes what a crash has left.
-func unfinished(file string) string {
+// tempName returns the name under which an entry is made. It is always the same, so that a second Add removes what a crash has left.
+func tempName(file string) string {
 	return path.Join(path.Dir(file), fmt.Sprintf(".isonomia-cp-%.12x", sha256.Sum256([]byte(path.Base(file)))))
 }
 
 // addDir gives a directory its name only once it has its owner.
 func addDir(root *os.Root, file string, h *tar.Header) error {
-	temp := unfinished(file)
-	if err := root.Mkdir(temp, 0o755); err != nil { // it stays empty
+	temp := tempName(file)
+	if err := root.Mkdir(temp, 0o755); err != nil { // the temporary directory stays empty
 		return err
 	}
 	defer root.Remove(temp)
-	if err := withOpen(root, temp, func(dir *os.File) error { return own(dir, h, fs.ModePerm|fs.ModeSetgid|fs.ModeSticky) }); err != nil {
+	if err := withOpen(root, temp, func(dir *os.File) error { return setOwnerAndMode(dir, h, fs.ModePerm|fs.ModeSetgid|fs.ModeSticky) }); err != nil {
 		return err
 	}
 	return withOpen(root, path.Dir(file), func(dir *os.File) error {
@@ -94,7 +94,7 @@ func addRegular(root *os.Root, file string, h *tar.Header, content io.Reader) er
 
 // addNamed is addRegular for a file system on which every file needs a name.
 func addNamed(root *os.Root, file string, h *tar.Header, content io.Reader) error {
-	temp := unfinished(file)
+	temp := tempName(file)
 	f, err := root.OpenFile(temp, os.O_WRONLY|os.O_CREATE|os.O_EXCL, 0o600)
 	if err != nil {
 		return err
@@ -109,18 +109,18 @@ func fillAndLink(f, dir *os.File, h *tar.Header, content io.Reader) error {
 	if _, err := io.Copy(f, content); err != nil {
 		return err
 	}
-	if err := own(f, h, fs.ModePerm); err != nil {
+	if err := setOwnerAndMode(f, h, fs.ModePerm); err != nil {
 		return err
 	}
 	self := fmt.Sprintf("/proc/self/fd/%d", f.Fd())
-	_ = os.Chtimes(self, time.Time{}, h.ModTime) // not every file system can
+	_ = os.Chtimes(self, time.Time{}, h.ModTime) // not every file system supports this
 	if err := f.Sync(); err != nil {
 		return err
 	}
 	return os.NewSyscallError("link", unix.Linkat(unix.AT_FDCWD, self, int(dir.Fd()), path.Base(h.Name), unix.AT_SYMLINK_FOLLOW))
 }
 
-func own(f *os.File, h *tar.Header, bits fs.FileMode) error {
+func setOwnerAndMode(f *os.File, h *tar.Header, bits fs.FileMode) error {
 	if os.Geteuid() == 0 {
 		if err := f.Chown(h.Uid, h.Gid); err != nil {
 			return err

@@ -42,7 +42,7 @@ func TestAddShowsNoPartialFile(t *testing.T) {
 }
 
 func TestAddRemovesWhatACrashLeft(t *testing.T) {
-	dir := dirWith(t, unfinished("d")+"/ "+unfinished("f"))
+	dir := dirWith(t, tempName("d")+"/ "+tempName("f"))
 	if err := Add(archive("d/ f"), rootOf(t, dir)); err != nil || list(dir, "") != "d/ f:f" {
 		t.Errorf("%s, %v", list(dir, ""), err)
 	}

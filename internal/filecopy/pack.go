@@ -15,7 +15,8 @@ import (
 	"time"
 )
 
-// Pack writes what is at a place as a tar archive, under a name. Links inside a tree stay links. warn hears of what is left out.
+// Pack writes the file or directory at from as a tar archive, under name. Symlinks inside a tree stay symlinks. warn is called for each skipped
+// entry.
 func Pack(w io.Writer, from Place, name string, warn func(string)) error {
 	root, info, err := from.open()
 	if err != nil {
@@ -24,9 +25,9 @@ func Pack(w io.Writer, from Place, name string, warn func(string)) error {
 	defer root.Close()
 	switch {
 	case info == nil:
-		return failure(from.String(), fs.ErrNotExist)
+		return pathError(from.String(), fs.ErrNotExist)
 	case !info.IsDir() && !info.Mode().IsRegular():
-		return failure(from.String(), errSpecial)
+		return pathError(from.String(), errSpecialFile)
 	}
 	p := packer{tar.NewWriter(w), warn, from.owners}
 	if err := p.add(root, from.Path, info, name); err != nil {
@@ -36,9 +37,9 @@ func Pack(w io.Writer, from Place, name string, warn func(string)) error {
 }
 
 var (
-	errSpecial = errors.New("not a file, a directory or a link")
-	errTooDeep = fmt.Errorf("more than %d directories deep", maxDepth)
-	errChanged = errors.New("the file changed while it was read: try again")
+	errSpecialFile = errors.New("not a file, a directory or a link")
+	errTooDeep     = fmt.Errorf("more than %d directories deep", maxDepth)
+	errChanged     = errors.New("the file changed while it was read: try again")
 )
 
 type packer struct {
@@ -66,9 +67,9 @@ func (p packer) add(dir *os.Root, file string, info fs.FileInfo, name string) (e
 			err = p.out.WriteHeader(h)
 		}
 	default:
-		p.warn(leftOut(name, errSpecial))
+		p.warn(skippedWarning(name, errSpecialFile))
 	}
-	return failure(name, err)
+	return pathError(name, err)
 }
 
 func ownerOf(info fs.FileInfo) (uid, gid int) {
@@ -79,7 +80,9 @@ func ownerOf(info fs.FileInfo) (uid, gid int) {
 	return h.Uid, h.Gid
 }
 
-func leftOut(name string, why error) string { return fmt.Sprint("left out ", failure(name, why)) }
+func skippedWarning(name string, why error) string {
+	return fmt.Sprint("left out ", pathError(name, why))
+}
 
 func (p packer) addFile(dir *os.Root, file string, h *tar.Header) error {
 	f, err := dir.OpenFile(file, os.O_RDONLY|syscall.O_NONBLOCK, 0) // it may have become a pipe
@@ -104,12 +107,12 @@ func (p packer) addFile(dir *os.Root, file string, h *tar.Header) error {
 func (p packer) addDir(parent *os.Root, file string, h *tar.Header) error {
 	dir, err := parent.OpenRoot(file)
 	if err != nil {
-		return failure(h.Name, err)
+		return pathError(h.Name, err)
 	}
 	defer dir.Close()
 	entries, err := fs.ReadDir(dir.FS(), ".")
 	if err != nil {
-		return failure(h.Name, err)
+		return pathError(h.Name, err)
 	}
 	h.Typeflag, h.Name = tar.TypeDir, h.Name+"/"
 	if err := p.out.WriteHeader(h); err != nil {
@@ -118,11 +121,11 @@ func (p packer) addDir(parent *os.Root, file string, h *tar.Header) error {
 	for _, e := range entries {
 		name := path.Join(h.Name, e.Name())
 		info, err := dir.Lstat(e.Name())
-		if err = failure(name, err); err == nil {
+		if err = pathError(name, err); err == nil {
 			err = p.add(dir, e.Name(), info, name)
 		}
-		if errors.Is(err, fs.ErrNotExist) { // the service goes on working
-			p.warn(leftOut(name, errors.New("the file was deleted during the copy")))
+		if errors.Is(err, fs.ErrNotExist) { // the running service has deleted the file
+			p.warn(skippedWarning(name, errors.New("the file was deleted during the copy")))
 		} else if err != nil {
 			return err
 		}

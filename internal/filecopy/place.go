@@ -13,7 +13,7 @@ import (
 	"syscall"
 )
 
-// Contents is the name of a directory that is copied without itself.
+// Contents is the archive name that means a directory's contents without the directory itself.
 const Contents = "."
 
 // maxDepth bounds the directories above a file. Each is open while it is packed.
@@ -54,7 +54,7 @@ func (p Place) String() string { return filepath.Join(p.Dir, p.Path) }
 func (p Place) open() (*os.Root, fs.FileInfo, error) {
 	root, err := os.OpenRoot(p.Dir)
 	if err != nil {
-		return nil, nil, failure(p.Dir, err)
+		return nil, nil, pathError(p.Dir, err)
 	}
 	info, err := root.Stat(p.Path)
 	switch {
@@ -68,7 +68,7 @@ func (p Place) open() (*os.Root, fs.FileInfo, error) {
 		err = fmt.Errorf("the path leads out of %s: specify the target by its absolute path", p.Dir)
 	}
 	root.Close()
-	return nil, nil, failure(p.String(), err)
+	return nil, nil, pathError(p.String(), err)
 }
 
 // NameOf returns the name that a source gets inside an existing directory. The path has slashes.
@@ -80,8 +80,8 @@ func NameOf(source string) string {
 	return name
 }
 
-// failure names the whole path in place of the system call and its relative one.
-func failure(path string, err error) error {
+// pathError adds the full path to an error, and drops the system call's name and relative path.
+func pathError(path string, err error) error {
 	if err == nil {
 		return nil
 	}

@@ -15,7 +15,7 @@ import (
 	"time"
 )
 
-var errUnasked = errors.New("the archive contains this entry, which is outside the path that was requested")
+var errEntryOutsidePath = errors.New("the archive contains this entry, which is outside the path that was requested")
 
 // Unpack reads an archive with one file or tree of a name; for Contents, with any. As with cp -r, that goes into the destination
 // if this is a directory, and else becomes it. Each file appears whole or not at all, without its set-id bits.
@@ -30,7 +30,7 @@ func Unpack(r io.Reader, to Place, name string, warn func(string)) error {
 	defer root.Close()
 	if found != nil && found.IsDir() {
 		if root, err = root.OpenRoot(to.Path); err != nil {
-			return failure(to.String(), err)
+			return pathError(to.String(), err)
 		}
 		defer root.Close()
 		to = Place{Dir: to.String(), Path: name, owners: to.owners}
@@ -41,17 +41,17 @@ func Unpack(r io.Reader, to Place, name string, warn func(string)) error {
 	case err != nil:
 		return fmt.Errorf("read the archive: %w", err)
 	case name == Contents || first.Typeflag == tar.TypeDir:
-		return tree{in: in, to: to, name: name, warn: warn}.unpack(root, first)
+		return treeUnpacker{in: in, to: to, name: name, warn: warn}.unpack(root, first)
 	case first.Typeflag != tar.TypeReg || first.Name != name:
-		return failure(first.Name, errUnasked)
+		return pathError(first.Name, errEntryOutsidePath)
 	case to.IsDir:
-		return failure(to.String(), errors.New("no such directory"))
+		return pathError(to.String(), errors.New("no such directory"))
 	}
-	return failure(to.String(), to.writeFile(root, to.Path, first, in))
+	return pathError(to.String(), to.writeFile(root, to.Path, first, in))
 }
 
-// tree is a directory that is being unpacked.
-type tree struct {
+// treeUnpacker is a directory that is being unpacked.
+type treeUnpacker struct {
 	in   *tar.Reader
 	to   Place
 	name string
@@ -59,7 +59,7 @@ type tree struct {
 	root *os.Root // the directory itself, so that its links cannot reach its neighbours
 }
 
-func (t tree) unpack(parent *os.Root, h *tar.Header) (err error) {
+func (t treeUnpacker) unpack(parent *os.Root, h *tar.Header) (err error) {
 	top := &tar.Header{Mode: int64(fs.ModePerm), Uid: h.Uid, Gid: h.Gid}
 	if path.Clean(h.Name) == t.name {
 		top = h
@@ -68,7 +68,7 @@ func (t tree) unpack(parent *os.Root, h *tar.Header) (err error) {
 		t.root, err = parent.OpenRoot(t.to.Path)
 	}
 	if err != nil {
-		return failure(t.to.String(), err)
+		return pathError(t.to.String(), err)
 	}
 	defer t.root.Close()
 	for ; err == nil; h, err = t.in.Next() {
@@ -77,7 +77,7 @@ func (t tree) unpack(parent *os.Root, h *tar.Header) (err error) {
 			return err
 		}
 		if err := t.add(file, h); err != nil {
-			return failure(filepath.Join(t.to.String(), file), err)
+			return pathError(filepath.Join(t.to.String(), file), err)
 		}
 	}
 	if err != io.EOF {
@@ -87,18 +87,18 @@ func (t tree) unpack(parent *os.Root, h *tar.Header) (err error) {
 }
 
 // locate returns the path in the tree for a name in the archive.
-func (t tree) locate(entry string) (string, error) {
+func (t treeUnpacker) locate(entry string) (string, error) {
 	file, err := filepath.Rel(t.name, filepath.FromSlash(entry))
 	switch {
 	case err != nil || !filepath.IsLocal(file):
-		return "", failure(entry, errUnasked)
+		return "", pathError(entry, errEntryOutsidePath)
 	case strings.Count(file, string(filepath.Separator)) > maxDepth:
-		return "", failure(t.name, errTooDeep)
+		return "", pathError(t.name, errTooDeep)
 	}
 	return file, nil
 }
 
-func (t tree) add(file string, h *tar.Header) error {
+func (t treeUnpacker) add(file string, h *tar.Header) error {
 	if err := t.root.MkdirAll(filepath.Dir(file), fs.ModePerm); err != nil { // other programs' archives may lack directories
 		return err
 	}
@@ -120,13 +120,13 @@ func (t tree) add(file string, h *tar.Header) error {
 			}
 			return t.to.chown(t.root, temp, h)
 		})
-		if err == nil || runtime.GOOS != "windows" { // where links need a privilege
+		if err == nil || runtime.GOOS != "windows" { // on Windows, symlinks need a privilege, so only warn
 			return err
 		}
-		t.warn(leftOut(h.Name, err))
+		t.warn(skippedWarning(h.Name, err))
 	case tar.TypeXGlobalHeader:
 	default:
-		t.warn(leftOut(h.Name, errSpecial))
+		t.warn(skippedWarning(h.Name, errSpecialFile))
 	}
 	return nil
 }
@@ -152,13 +152,13 @@ func (p Place) writeFile(root *os.Root, file string, h *tar.Header, content io.R
 		if err != nil {
 			return err
 		}
-		if _, err = io.Copy(f, content); err == nil && exists { // a power cut must not take both versions
+		if _, err = io.Copy(f, content); err == nil && exists { // sync before the rename, so that a power cut cannot lose both versions
 			err = f.Sync()
 		}
 		if err := errors.Join(err, f.Close()); err != nil {
 			return err
 		}
-		_ = root.Chtimes(temp, time.Time{}, h.ModTime) // not every file system can
+		_ = root.Chtimes(temp, time.Time{}, h.ModTime) // not every file system supports this
 		return p.chown(root, temp, h)
 	})
 }

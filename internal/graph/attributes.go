@@ -16,8 +16,8 @@ import (
 
 const portsAttribute = "ports"
 
-// attributesOf returns what people want to know of a service. People write passwords into commands, environments,
-// settings and URLs, and a catalogue is passed around, so none of these is shown.
+// attributesOf returns the attributes of a service that the graph shows. It omits commands, environments, setting values and URLs, because they may
+// contain passwords and the catalogue gets shared.
 func attributesOf(m *config.Model, s *config.Service, scaled map[string]int) []api.GraphAttribute {
 	list := []api.GraphAttribute{}
 	add := func(name string, values ...string) {
@@ -27,7 +27,7 @@ func attributesOf(m *config.Model, s *config.Service, scaled map[string]int) []a
 	}
 	add("instances", instancesText(s, scaled))
 	add("per node", perNodeText(s.PerNode))
-	origins := each(s.Packages, func(p config.Package) string { return originText(m, p) })
+	origins := mapToStrings(s.Packages, func(p config.Package) string { return originText(m, p) })
 	switch {
 	case s.HasImage():
 		add("image", origins...)
@@ -36,7 +36,7 @@ func attributesOf(m *config.Model, s *config.Service, scaled map[string]int) []a
 	default:
 		add("package", origins...)
 	}
-	add(portsAttribute, each(s.Ports, portText)...)
+	add(portsAttribute, mapToStrings(s.Ports, portText)...)
 	add("runs", demandText(s.OnDemand))
 	if s.OnDemand != nil {
 		add("time zone", s.OnDemand.TimeZone)
@@ -50,19 +50,19 @@ func attributesOf(m *config.Model, s *config.Service, scaled map[string]int) []a
 	} else if p != nil && p.Replicas > 0 {
 		add("replicas", fmt.Sprint(p.Replicas))
 	}
-	add("requires", each(s.Requires, types.Requirement.String)...)
-	add("resources", each(state.SortedKeys(s.Needs), func(name string) string { return name + " " + quantity.Format(name, s.Needs[name]) })...)
+	add("requires", mapToStrings(s.Requires, types.Requirement.String)...)
+	add("resources", mapToStrings(state.SortedKeys(s.Needs), func(name string) string { return name + " " + quantity.Format(name, s.Needs[name]) })...)
 	add("pinned to", m.Distribution.Pin[s.Name]...)
-	add("constraints", strings.Join(each(s.Constraints, func(k *config.Constraint) string { return k.Text }), "; "))
+	add("constraints", strings.Join(mapToStrings(s.Constraints, func(k *config.Constraint) string { return k.Text }), "; "))
 	add("distinct", s.Distinct...)
-	add("apart from", each(s.Apart, func(a config.AntiAffinity) string {
+	add("apart from", mapToStrings(s.Apart, func(a config.AntiAffinity) string {
 		return fmt.Sprintf("%s (by %s)", strings.Join(a.Services, ", "), cmp.Or(a.Attribute, "node"))
 	})...)
 	add("settings", state.SortedKeys(s.Settings)...)
 	return list
 }
 
-func each[T any](list []T, text func(T) string) []string {
+func mapToStrings[T any](list []T, text func(T) string) []string {
 	texts := make([]string, len(list))
 	for i, x := range list {
 		texts[i] = text(x)
@@ -75,7 +75,7 @@ func instancesText(s *config.Service, scaled map[string]int) string {
 		return fmt.Sprintf("%d (scaled)", n)
 	}
 	switch {
-	case s.Type == types.Package: // it goes where its users are
+	case s.Type == types.Package: // a package is placed wherever its users run
 		return ""
 	case s.All:
 		return "one on each node"

@@ -84,7 +84,7 @@ func describe(m *config.Model, in state.Intent) api.Graph {
 		if slices.Contains(in.Excluded, s.Name) {
 			continue
 		}
-		group := strings.Join(each(strings.Split(m.Redact(s.Group), "/"), strings.TrimSpace), "/")
+		group := strings.Join(mapToStrings(strings.Split(m.Redact(s.Group), "/"), strings.TrimSpace), "/")
 		g.Services = append(g.Services, api.GraphService{Name: s.Name, Type: s.Type, Description: descriptionOf(m, s), Group: group,
 			Managed: s.State != nil && s.State.Managed, Attributes: attributesOf(m, s, in.Scaled), Instances: []api.GraphInstance{}})
 		g.Edges = append(g.Edges, edgesOf(s)...)

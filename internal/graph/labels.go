@@ -47,7 +47,7 @@ func shownType(s api.GraphService, declared *config.Service) string {
 }
 
 func containerPortsText(s *config.Service) string {
-	return strings.Join(each(s.Ports, func(p *config.Port) string {
+	return strings.Join(mapToStrings(s.Ports, func(p *config.Port) string {
 		if p.To == 0 {
 			return portText(p)
 		}

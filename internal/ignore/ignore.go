@@ -1,4 +1,4 @@
-// Package ignore reads the file that leaves files out of a package. Its lines mean what they mean in gitignore(5).
+// Package ignore reads .isonomiaignore, which excludes files from a package. Its syntax is that of gitignore(5).
 package ignore
 
 import (
@@ -19,7 +19,7 @@ import (
 // File is the name of the file, at the top of a package's directory.
 const File = ".isonomiaignore"
 
-const maxFile = 64 << 10 // bytes
+const maxFileBytes = 64 << 10
 
 // Rules are the patterns of one file. The last one that matches a path decides.
 type Rules []rule
@@ -34,10 +34,10 @@ type rule struct {
 // Load reads the rules of the package in dir. Without the file there are none.
 func Load(dir string) (Rules, error) {
 	file := filepath.Join(dir, File)
-	if _, err := os.Lstat(file); errors.Is(err, fs.ErrNotExist) { // a broken link must not send everything
+	if _, err := os.Lstat(file); errors.Is(err, fs.ErrNotExist) { // Lstat, so that a broken symlink is an error and does not upload everything
 		return nil, nil
 	}
-	text, err := textfile.ReadFile(file, maxFile)
+	text, err := textfile.ReadFile(file, maxFileBytes)
 	if err != nil {
 		return nil, err
 	}
@@ -49,9 +49,9 @@ func Load(dir string) (Rules, error) {
 }
 
 func parse(text string) (Rules, error) {
-	rules := Rules{{glob: File, anchored: true}} // so that a new comment in it restarts nothing
+	rules := Rules{{glob: File, anchored: true}} // exclude the ignore file itself, so that editing a comment in it restarts nothing
 	for i, line := range strings.Split(text, "\n") {
-		glob := strings.Trim(line, " \t\u00a0\ufeff") // cat leaves the mark of a second file in the middle
+		glob := strings.Trim(line, " \t\u00a0\ufeff") // concatenated files may have a byte order mark in the middle
 		if glob == "" || glob[0] == '#' {
 			continue
 		}
@@ -66,7 +66,7 @@ func parse(text string) (Rules, error) {
 			glob += "/*" // the library would also match the directory itself
 		}
 		r.glob = literalBraces.Replace(strings.TrimPrefix(strings.TrimPrefix(glob, "./"), "/"))
-		if why := fault(r.glob); why != "" {
+		if why := patternProblem(r.glob); why != "" {
 			return nil, fmt.Errorf("line %d: %#q is not a pattern: %s", i+1, line, why)
 		}
 		rules = append(rules, r)
@@ -77,8 +77,8 @@ func parse(text string) (Rules, error) {
 // literalBraces turns off the library's {a,b}, which gitignore does not have.
 var literalBraces = strings.NewReplacer(`\\`, `\\`, `\{`, `\{`, `\}`, `\}`, `{`, `\{`, `}`, `\}`)
 
-// fault says what to do about a pattern that would silently match nothing, or returns "".
-func fault(glob string) string {
+// patternProblem says what to do about a pattern that would silently match nothing, or returns "".
+func patternProblem(glob string) string {
 	for _, escaped := range strings.Split(strings.ReplaceAll(glob, `\\`, ""), `\`)[1:] {
 		if strings.IndexAny(escaped, " !#$*?[]{}") != 0 {
 			return `separate directories with /, not \`
@@ -126,8 +126,8 @@ func (rules Rules) Omits(file string) bool {
 	return rules.Skips(file, false)
 }
 
-// wants reports whether a line with ! asks for an entry by its name.
-func (rules Rules) wants(rel string, isDir bool) bool {
+// explicitlyIncludes reports whether a line with ! asks for an entry by its name.
+func (rules Rules) explicitlyIncludes(rel string, isDir bool) bool {
 	r, ok := rules.match(rel, isDir)
 	return ok && r.keep && path.Base(r.glob) == path.Base(rel)
 }

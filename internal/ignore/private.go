@@ -10,7 +10,7 @@ import (
 	"strings"
 )
 
-const maxNamed = 5 // paths in one warning
+const maxPathsInWarning = 5 // paths in one warning
 
 // isPrivate reports whether a file of this name usually holds passwords or a repository's history.
 func isPrivate(name string) bool {
@@ -20,7 +20,7 @@ func isPrivate(name string) bool {
 
 // Warning names the private files that the package in dir would take to the nodes, and what to write. It is "" if there are none.
 func (rules Rules) Warning(dir string) string {
-	paths := rules.unasked(os.DirFS(dir), func(rel string, _ bool) bool { return isPrivate(path.Base(rel)) })
+	paths := rules.privateFilesIncluded(os.DirFS(dir), func(rel string, _ bool) bool { return isPrivate(path.Base(rel)) })
 	var lines []string
 	for _, rel := range paths {
 		lines = append(lines, path.Base(rel))
@@ -28,8 +28,8 @@ func (rules Rules) Warning(dir string) string {
 	if len(paths) == 0 {
 		return ""
 	}
-	if len(paths) > maxNamed {
-		paths = append(paths[:maxNamed], fmt.Sprintf("and %d more", len(paths)-maxNamed))
+	if len(paths) > maxPathsInWarning {
+		paths = append(paths[:maxPathsInWarning], fmt.Sprintf("and %d more", len(paths)-maxPathsInWarning))
 	}
 	slices.Sort(lines)
 	lines = slices.Compact(lines)
@@ -44,10 +44,10 @@ func (rules Rules) Overlooked(files fs.FS, lines []string) (paths []string, err 
 	if err != nil {
 		return nil, err
 	}
-	return rules.unasked(files, stricter.Skips), nil
+	return rules.privateFilesIncluded(files, stricter.Skips), nil
 }
 
-func (rules Rules) unasked(files fs.FS, private func(rel string, isDir bool) bool) (paths []string) {
+func (rules Rules) privateFilesIncluded(files fs.FS, private func(rel string, isDir bool) bool) (paths []string) {
 	_ = fs.WalkDir(files, ".", func(rel string, d fs.DirEntry, err error) error {
 		switch {
 		case err != nil || rel == ".": // sending the package reports errors
@@ -55,7 +55,7 @@ func (rules Rules) unasked(files fs.FS, private func(rel string, isDir bool) boo
 		case rules.Skips(rel, d.IsDir()):
 		case !private(rel, d.IsDir()):
 			return nil
-		case !rules.wants(rel, d.IsDir()):
+		case !rules.explicitlyIncludes(rel, d.IsDir()):
 			paths = append(paths, rel)
 		}
 		if d.IsDir() {

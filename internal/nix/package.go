@@ -14,15 +14,15 @@ import (
 	"github.com/isonomia-mesh/isonomia/snapshotstore/tree"
 )
 
-// caseHack begins what Nix on macOS appends to a name that differs from another only in case.
-const caseHack = "~nix~case~hack~"
+// caseHackSuffix begins what Nix on macOS appends to a name that differs from another only in case.
+const caseHackSuffix = "~nix~case~hack~"
 
 // dir is a directory of the store, as a package has it.
 type dir struct {
 	store   Store
 	at      string
 	entries map[string]string // paths in the store, by name in the package
-	follows bool              // a link stands for what it leads to
+	follows bool              // symlinks are replaced by their targets
 }
 
 // Files returns a package with the files at p, and with copies in place of links.
@@ -66,7 +66,7 @@ func (s Store) list(at string, follows bool) (dir, error) {
 		return d, err
 	}
 	for _, e := range entries {
-		name, _, _ := strings.Cut(e.Name(), caseHack)
+		name, _, _ := strings.Cut(e.Name(), caseHackSuffix)
 		if d.entries[name] = path.Join(at, e.Name()); follows && e.Type() == fs.ModeSymlink {
 			if d.entries[name], err = s.resolve(d.entries[name]); err != nil {
 				return d, err
@@ -85,7 +85,7 @@ func (d dir) Close() error { return nil }
 
 func (d dir) Lstat(name string) (fs.FileInfo, error) {
 	if name == "." {
-		return madeUp(fs.ModeDir), nil
+		return syntheticFileInfo(fs.ModeDir), nil
 	}
 	return os.Lstat(d.store.file(d.entries[name]))
 }
@@ -122,22 +122,22 @@ func (c closure) OpenDir(string) (upload.Dir, error) { return c.all, nil }
 
 func (c closure) Lstat(name string) (fs.FileInfo, error) {
 	if name == "." || name == storepath.InPackage {
-		return madeUp(fs.ModeDir), nil
+		return syntheticFileInfo(fs.ModeDir), nil
 	}
-	return madeUp(fs.ModeSymlink), nil
+	return syntheticFileInfo(fs.ModeSymlink), nil
 }
 
 func (c closure) Readlink(name string) (string, error) {
-	target, _, _ := strings.Cut(c.entries[name], caseHack)
+	target, _, _ := strings.Cut(c.entries[name], caseHackSuffix)
 	return storepath.InPackage + strings.TrimPrefix(target, storepath.Dir), nil
 }
 
-// madeUp describes an entry by its type alone. Its time is constant, so a build that adds to the store disturbs no scan.
-type madeUp fs.FileMode
+// syntheticFileInfo describes an entry by its type alone. Its time is constant, so a build that adds to the Nix store does not disturb a scan.
+type syntheticFileInfo fs.FileMode
 
-func (madeUp) Name() string        { return "" }
-func (madeUp) Size() int64         { return 0 }
-func (m madeUp) Mode() fs.FileMode { return fs.FileMode(m) }
-func (madeUp) ModTime() time.Time  { return time.Time{} }
-func (m madeUp) IsDir() bool       { return m.Mode().IsDir() }
-func (madeUp) Sys() any            { return nil }
+func (syntheticFileInfo) Name() string        { return "" }
+func (syntheticFileInfo) Size() int64         { return 0 }
+func (m syntheticFileInfo) Mode() fs.FileMode { return fs.FileMode(m) }
+func (syntheticFileInfo) ModTime() time.Time  { return time.Time{} }
+func (m syntheticFileInfo) IsDir() bool       { return m.Mode().IsDir() }
+func (syntheticFileInfo) Sys() any            { return nil }

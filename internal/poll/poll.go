@@ -1,4 +1,4 @@
-// Package poll reports on slow work.
+// Package poll prints progress lines for slow work.
 package poll
 
 import (
@@ -10,20 +10,19 @@ import (
 )
 
 const (
-	lookEvery = 2 * time.Second
+	pollInterval = 2 * time.Second
 	// SayEvery is the time between two lines.
 	SayEvery = 10 * time.Second
 )
 
-// Report says what describe returns, now and then, until stop is called. Quick work says nothing. stop
-// returns the last description.
+// Report periodically passes the result of describe to say, until stop is called. Quick work prints nothing. stop returns the last description.
 func Report(ctx context.Context, say func(line string), describe func(context.Context) string) (stop func() (last string)) {
 	ctx, cancel := context.WithCancel(ctx)
 	var poller sync.WaitGroup
 	var last string
 	poller.Go(func() {
 		var shown time.Time
-		for wait.For(ctx, lookEvery); ctx.Err() == nil; wait.For(ctx, lookEvery) {
+		for wait.For(ctx, pollInterval); ctx.Err() == nil; wait.For(ctx, pollInterval) {
 			line := describe(ctx)
 			if line == "" || line == last {
 				continue

@@ -11,7 +11,7 @@ import (
 	"github.com/isonomia-mesh/isonomia/internal/linux/ownthread"
 )
 
-// Being root proves nothing in a container, so these functions try what a test needs.
+// In a container even root may lack privileges, so these functions try the operations that a test needs.
 
 // NeedNamespaces ends a test as Missing does, unless this process may create namespaces and mount file systems.
 func NeedNamespaces(t testing.TB) {

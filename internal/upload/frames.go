@@ -76,7 +76,7 @@ func Stream(ctx context.Context, carry func(frames io.Reader) error, scan func(c
 	scanning.Go(func() {
 		out := NewFrameWriter(w)
 		scanErr = scan(ctx, func(id tree.ID, stored []byte) error {
-			if out.Write(id, stored) != nil { // carry knows why
+			if out.Write(id, stored) != nil { // carry returns the reason
 				cancel()
 			}
 			return ctx.Err()

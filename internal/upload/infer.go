@@ -15,9 +15,9 @@ var gitModes = map[string]fs.FileMode{"100644": 0, "100755": ownerExecutes, "120
 
 const shebang, elfMagic = "#!", "\x7fELF"
 
-// inferred is a directory on a system without execute bits. A file that git tracks has the mode of the index, so the
-// package is that of a checkout on Linux. Any other is executable if it is a script or a Linux program.
-type inferred struct {
+// inferredModeDir is a directory on a system without execute bits. A file that git tracks gets its mode from git's index, as in a checkout on Linux.
+// Any other file is executable if it is a script or a Linux program.
+type inferredModeDir struct {
 	Dir
 	rel     string
 	tracked map[string]fs.FileMode
@@ -33,17 +33,17 @@ func inferModes(ctx context.Context, top Dir, path string) Dir {
 		_, name, _ := strings.Cut(rest, "\t")
 		tracked[name] = gitModes[mode]
 	}
-	return inferred{top, ".", tracked}
+	return inferredModeDir{top, ".", tracked}
 }
 
-func (d inferred) OpenDir(name string) (Dir, error) {
+func (d inferredModeDir) OpenDir(name string) (Dir, error) {
 	sub, err := d.Dir.OpenDir(name)
-	return inferred{sub, tree.Join(d.rel, name), d.tracked}, err
+	return inferredModeDir{sub, tree.Join(d.rel, name), d.tracked}, err
 }
 
-func (d inferred) Lstat(name string) (fs.FileInfo, error) {
+func (d inferredModeDir) Lstat(name string) (fs.FileInfo, error) {
 	info, err := d.Dir.Lstat(name)
-	if err != nil || info.Mode().Type()&^fs.ModeIrregular != 0 { // the files of OneDrive are irregular
+	if err != nil || info.Mode().Type()&^fs.ModeIrregular != 0 { // OneDrive's files are marked as irregular
 		return info, err
 	}
 	mode, ok := d.tracked[tree.Join(d.rel, name)]
@@ -56,14 +56,14 @@ func (d inferred) Lstat(name string) (fs.FileInfo, error) {
 	return withMode{info, mode}, nil
 }
 
-func (d inferred) Readlink(name string) (string, error) {
+func (d inferredModeDir) Readlink(name string) (string, error) {
 	if target, err := d.Dir.Readlink(name); err == nil {
 		return target, nil
 	}
 	return d.head(name, tree.MaxTarget+1)
 }
 
-func (d inferred) head(name string, size int64) (string, error) {
+func (d inferredModeDir) head(name string, size int64) (string, error) {
 	f, err := d.Open(name)
 	if err != nil {
 		return "", err

@@ -15,8 +15,8 @@ const (
 	CodecRaw   = 1
 	CodecZstd  = 2
 
-	plainNaming = 0 // snapshotstore.PlainNaming
-	minSaving   = 3 // per cent that zstd must save
+	plainNaming           = 0 // snapshotstore.PlainNaming
+	minCompressionPercent = 3 // per cent that zstd must save
 )
 
 // Encoder converts objects to their stored form. Callers beyond its number of workers wait.
@@ -36,7 +36,7 @@ func NewEncoder(workers int) (Encoder, error) {
 // Encode appends the stored form of plain to dst[:0] and returns it.
 func (e Encoder) Encode(dst, plain []byte, naming byte) []byte {
 	dst = e.zstd.EncodeAll(plain, AppendHeader(dst[:0], naming, CodecZstd, len(plain)))
-	if len(plain)-(len(dst)-HeaderSize) < len(plain)*minSaving/100+1 {
+	if len(plain)-(len(dst)-HeaderSize) < len(plain)*minCompressionPercent/100+1 {
 		dst = append(AppendHeader(dst[:0], naming, CodecRaw, len(plain)), plain...)
 	}
 	return dst

@@ -21,8 +21,8 @@ var (
 )
 
 const (
-	atOnce                    = 256 // entries of one directory that are read concurrently
-	ownerExecutes fs.FileMode = 0o100
+	maxConcurrentEntries             = 256 // entries of one directory that are read concurrently
+	ownerExecutes        fs.FileMode = 0o100
 )
 
 // Dir is a directory of a package. A name is one of its entries, or ".". It is no fs.FS, whose names must be UTF-8.
@@ -41,7 +41,7 @@ func Scan(top Dir, skip func(rel string, isDir bool) bool) Scanner {
 	return func(ctx context.Context, emit tree.Emit) (tree.ID, error) {
 		s := &scan{objects: tree.NewPackage(runtime.GOMAXPROCS(0), emit), skip: skip}
 		var root tree.Entry
-		err := s.dir(ctx, place{top, ".", 0}, &root)
+		err := s.dir(ctx, packageDir{top, ".", 0}, &root)
 		return root.Dir.ID, tree.At(".", err)
 	}
 }
@@ -52,14 +52,14 @@ type scan struct {
 	seen    tree.Totals
 }
 
-// place is a directory and its position in the package.
-type place struct {
+// packageDir is a directory and its position in the package.
+type packageDir struct {
 	Dir
 	rel   string
 	depth int
 }
 
-func (s *scan) dir(ctx context.Context, d place, e *tree.Entry) error {
+func (s *scan) dir(ctx context.Context, d packageDir, e *tree.Entry) error {
 	if d.depth > tree.PackageLimits.Depth {
 		return tree.ErrTooDeep
 	}
@@ -77,7 +77,7 @@ func (s *scan) dir(ctx context.Context, d place, e *tree.Entry) error {
 	}
 	slices.Sort(names)
 	out := s.objects.Dir()
-	for some := range slices.Chunk(names, atOnce) {
+	for some := range slices.Chunk(names, maxConcurrentEntries) {
 		if err := s.batch(ctx, d, some, out); err != nil {
 			return err
 		}
@@ -91,13 +91,13 @@ func (s *scan) dir(ctx context.Context, d place, e *tree.Entry) error {
 }
 
 // batch adds entries in order. It reads directories in this goroutine, and files on the workers.
-func (s *scan) batch(ctx context.Context, d place, names []string, out *tree.DirWriter) error {
+func (s *scan) batch(ctx context.Context, d packageDir, names []string, out *tree.DirWriter) error {
 	entries, errs := make([]tree.Entry, len(names)), make([]error, len(names))
 	var files sync.WaitGroup
 	for i, name := range names {
 		e := &entries[i]
 		e.Name = name
-		if errs[i] = s.look(ctx, d, e); errs[i] != nil {
+		if errs[i] = s.describeEntry(ctx, d, e); errs[i] != nil {
 			break
 		}
 		if e.Kind == tree.File {
@@ -119,8 +119,8 @@ func (s *scan) batch(ctx context.Context, d place, names []string, out *tree.Dir
 	return nil
 }
 
-// look completes an entry, but for the content of a file. One that is skipped gets no kind.
-func (s *scan) look(ctx context.Context, d place, e *tree.Entry) error {
+// describeEntry completes an entry, but for the content of a file. One that is skipped gets no kind.
+func (s *scan) describeEntry(ctx context.Context, d packageDir, e *tree.Entry) error {
 	rel := tree.Join(d.rel, e.Name)
 	if err := cmp.Or(ctx.Err(), tree.CheckName(e.Name)); err != nil {
 		return err
@@ -139,7 +139,7 @@ func (s *scan) look(ctx context.Context, d place, e *tree.Entry) error {
 			return err
 		}
 		defer sub.Close()
-		return s.dir(ctx, place{sub, rel, d.depth + 1}, e)
+		return s.dir(ctx, packageDir{sub, rel, d.depth + 1}, e)
 	case info.Mode().Type() == fs.ModeSymlink:
 		e.Kind, e.Mode = tree.Symlink, tree.ModeSymlink
 		e.Target, err = d.Readlink(e.Name)

@@ -13,7 +13,7 @@ import (
 	"github.com/isonomia-mesh/isonomia/snapshotstore/tree"
 )
 
-const askAtOnce = 4096 // ids in one call of Remote.Absent
+const maxIDsPerQuery = 4096 // ids in one call of Remote.Absent
 
 // Remote is the store: see snapshotstore.Remote.
 type Remote interface {
@@ -69,7 +69,7 @@ func Package(ctx context.Context, scan Scanner, remote Remote, progress func(sen
 func askAbsent(ctx context.Context, remote Remote, ids map[tree.ID]struct{}) (map[tree.ID]struct{}, error) {
 	lacks := map[tree.ID]struct{}{}
 	all := slices.SortedFunc(maps.Keys(ids), tree.ID.Compare)
-	for some := range slices.Chunk(all, askAtOnce) {
+	for some := range slices.Chunk(all, maxIDsPerQuery) {
 		absent, err := remote.Absent(ctx, some)
 		if err != nil {
 			return nil, err

@@ -14,21 +14,21 @@ import (
 	"github.com/isonomia-mesh/isonomia/node/api"
 )
 
-const minCompressed = 512 // bytes of a document
+const minCompressedBytes = 512
 
 var compressors = sync.Pool{New: func() any {
 	z, _ := gzip.NewWriterLevel(nil, gzip.BestSpeed) // the level is valid
 	return z
 }}
 
-// economize saves bytes on the answer to a GET. A document gets an ETag and is compressed. A stream is compressed too, but
-// each flush reaches the client, also that of the header alone. Answers with secrets are to POSTs, and stay as they are.
-func economize(w http.ResponseWriter, r *http.Request, answer http.HandlerFunc) {
+// compressAndTag reduces the size of the response to a GET. A document gets an ETag and is compressed. A stream is compressed too, but each flush
+// reaches the client, even of the header alone. Responses with secrets are to POSTs, which stay unchanged.
+func compressAndTag(w http.ResponseWriter, r *http.Request, answer http.HandlerFunc) {
 	if r.Method != http.MethodGet {
 		answer(w, r)
 		return
 	}
-	e := &economy{ResponseWriter: w, mayCompress: acceptsGzip(r.Header.Get("Accept-Encoding"))}
+	e := &compressingWriter{ResponseWriter: w, mayCompress: acceptsGzip(r.Header.Get("Accept-Encoding"))}
 	answer(e, r)
 	if e.document != nil {
 		e.sendDocument(r.Header.Get("If-None-Match"))
@@ -49,8 +49,8 @@ func acceptsGzip(header string) bool {
 	return false
 }
 
-// economy is the ResponseWriter of economize.
-type economy struct {
+// compressingWriter is the ResponseWriter that compressAndTag passes to the handler.
+type compressingWriter struct {
 	http.ResponseWriter
 	mayCompress bool
 
@@ -59,7 +59,7 @@ type economy struct {
 	compressor *gzip.Writer
 }
 
-func (e *economy) WriteHeader(status int) {
+func (e *compressingWriter) WriteHeader(status int) {
 	if e.body != nil || status < http.StatusOK {
 		return
 	}
@@ -77,13 +77,13 @@ func (e *economy) WriteHeader(status int) {
 	e.ResponseWriter.WriteHeader(status)
 }
 
-func (e *economy) Write(b []byte) (int, error) {
+func (e *compressingWriter) Write(b []byte) (int, error) {
 	e.WriteHeader(http.StatusOK)
 	return e.body.Write(b)
 }
 
 // FlushError is for http.ResponseController.
-func (e *economy) FlushError() error {
+func (e *compressingWriter) FlushError() error {
 	if e.WriteHeader(http.StatusOK); e.document != nil {
 		return nil
 	}
@@ -96,9 +96,9 @@ func (e *economy) FlushError() error {
 }
 
 // Unwrap is for http.ResponseController.
-func (e *economy) Unwrap() http.ResponseWriter { return e.ResponseWriter }
+func (e *compressingWriter) Unwrap() http.ResponseWriter { return e.ResponseWriter }
 
-func (e *economy) compress() {
+func (e *compressingWriter) compress() {
 	if !e.mayCompress {
 		return
 	}
@@ -109,7 +109,7 @@ func (e *economy) compress() {
 	e.body = e.compressor
 }
 
-func (e *economy) sendDocument(cached string) {
+func (e *compressingWriter) sendDocument(cached string) {
 	h, sum := e.Header(), sha256.New()
 	fmt.Fprintln(sum, h.Get(api.StaleHeader), h.Get(api.UnansweredHeader)) // a 304 cannot remove a header from a cache
 	sum.Write(e.document.Bytes())
@@ -122,7 +122,7 @@ func (e *economy) sendDocument(cached string) {
 		e.ResponseWriter.WriteHeader(http.StatusNotModified)
 		return
 	}
-	if e.body = e.ResponseWriter; e.document.Len() >= minCompressed {
+	if e.body = e.ResponseWriter; e.document.Len() >= minCompressedBytes {
 		e.compress()
 	}
 	_, _ = e.document.WriteTo(e.body) // the client may be gone

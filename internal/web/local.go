@@ -38,13 +38,13 @@ func (l *Local) URL() string { return fmt.Sprintf("http://%s/#token=%s", l.liste
 // Serve answers with the rights of node's user, until ctx ends.
 func (l *Local) Serve(ctx context.Context, files fs.FS, node http.RoundTripper) error {
 	quiet := log.New(io.Discard, "", 0) // the page reports failures
-	proxy := &httputil.ReverseProxy{Transport: again{node}, ErrorLog: quiet, FlushInterval: -1, Rewrite: func(*httputil.ProxyRequest) {},
+	proxy := &httputil.ReverseProxy{Transport: retryTransport{node}, ErrorLog: quiet, FlushInterval: -1, Rewrite: func(*httputil.ProxyRequest) {},
 		ErrorHandler: func(w http.ResponseWriter, _ *http.Request, err error) {
 			status := http.StatusServiceUnavailable
 			if api.CodeOf(err) == api.CodeDenied {
 				status = http.StatusForbidden
 			}
-			refuse(w, status, err)
+			writeError(w, status, err)
 		},
 		ModifyResponse: func(resp *http.Response) error {
 			for _, h := range securityHeaders { // an HTTPS listener has set them too
@@ -62,10 +62,10 @@ func (l *Local) admit(ctx context.Context, token, _ string) (context.Context, er
 	return ctx, nil
 }
 
-// again repeats a query whose node died while it was asked. The next connection leads to another manager, if there is one.
-type again struct{ node http.RoundTripper }
+// retryTransport repeats a GET once if its node died during the request. The next connection goes to another manager, if there is one.
+type retryTransport struct{ node http.RoundTripper }
 
-func (a again) RoundTrip(r *http.Request) (*http.Response, error) {
+func (a retryTransport) RoundTrip(r *http.Request) (*http.Response, error) {
 	resp, err := a.node.RoundTrip(r)
 	if api.CodeOf(err) == api.CodeUnreachable && r.Method == http.MethodGet && r.Body == nil {
 		return a.node.RoundTrip(r)

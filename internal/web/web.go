@@ -23,7 +23,7 @@ import (
 type Site struct {
 	Files fs.FS        // public; nil = there is no dashboard
 	API   http.Handler // gets /v1/... and /metrics, without the token
-	// Serves reports whether the site has a name or IP address. Ports are not compared, because tunnels change them.
+	// Serves reports whether a host name or IP address belongs to this site. Ports are not compared, because tunnels change them.
 	Serves   func(host string) bool
 	HostHint string // what to do about a refused host
 	// Admit checks a token, which may be "". The request is answered in the returned context, and cut off when that ends.
@@ -49,13 +49,13 @@ func (s Site) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	host := strings.TrimSuffix(strings.ToLower((&url.URL{Host: r.Host}).Hostname()), ".")
 	switch {
 	case !s.Serves(host):
-		refuse(w, http.StatusForbidden, &api.Error{Code: api.CodeDenied, Message: fmt.Sprintf("refused: %.80q is not a name of this server", host), Hint: s.HostHint})
-	case isForeign(r):
-		refuse(w, http.StatusForbidden, &api.Error{Code: api.CodeDenied, Message: "refused: the request comes from a page of another origin"})
+		writeError(w, http.StatusForbidden, &api.Error{Code: api.CodeDenied, Message: fmt.Sprintf("refused: %.80q is not a name of this server", host), Hint: s.HostHint})
+	case isCrossOrigin(r):
+		writeError(w, http.StatusForbidden, &api.Error{Code: api.CodeDenied, Message: "refused: the request comes from a page of another origin"})
 	case isAPI(r.URL.Path):
 		s.serveAPI(w, r)
 	default:
-		economize(w, r, s.serveFile)
+		compressAndTag(w, r, s.serveFile)
 	}
 }
 
@@ -63,8 +63,8 @@ func isAPI(p string) bool {
 	return p == path.Clean(p) && (strings.HasPrefix(p, "/v1/") || p == "/metrics")
 }
 
-// isForeign reports whether a page of another origin has caused a request. Such a page may only link to the dashboard.
-func isForeign(r *http.Request) bool {
+// isCrossOrigin reports whether a page of another origin has caused a request. Such a page may only link to the dashboard.
+func isCrossOrigin(r *http.Request) bool {
 	own := "http://" + r.Host
 	if r.TLS != nil {
 		own = "https://" + r.Host
@@ -84,7 +84,7 @@ func (s Site) serveAPI(w http.ResponseWriter, r *http.Request) {
 	ctx, err := s.Admit(r.Context(), strings.TrimSpace(token), r.RemoteAddr)
 	if err != nil {
 		w.Header().Set("WWW-Authenticate", `Bearer realm="isonomia"`)
-		refuse(w, http.StatusUnauthorized, err)
+		writeError(w, http.StatusUnauthorized, err)
 		return
 	}
 	setDeadline(w, time.Time{}) // uploads and streams take as long as they need
@@ -100,8 +100,8 @@ func (s Site) serveAPI(w http.ResponseWriter, r *http.Request) {
 	}()
 	r = r.Clone(ctx)
 	r.Header.Del("Authorization")
-	r.Header.Del("Cookie") // of services on this host
-	economize(w, r, s.API.ServeHTTP)
+	r.Header.Del("Cookie") // cookies belong to other services on this host
+	compressAndTag(w, r, s.API.ServeHTTP)
 }
 
 func setDeadline(w http.ResponseWriter, at time.Time) {
@@ -123,12 +123,12 @@ func (s Site) serveFile(w http.ResponseWriter, r *http.Request) {
 	missing := &api.Error{Code: api.CodeNotFound, Message: fmt.Sprintf("there is no %s %.200s", r.Method, r.URL.Path)}
 	if s.Files == nil {
 		missing.Hint = "This node serves only /metrics. Managers serve the dashboard."
-		refuse(w, http.StatusNotFound, missing)
+		writeError(w, http.StatusNotFound, missing)
 		return
 	}
 	content, err := fs.ReadFile(s.Files, name)
 	if err != nil || r.Method != http.MethodGet && r.Method != http.MethodHead {
-		refuse(w, http.StatusNotFound, missing)
+		writeError(w, http.StatusNotFound, missing)
 		return
 	}
 	if kind, ok := contentTypes[path.Ext(name)]; ok {
@@ -137,7 +137,7 @@ func (s Site) serveFile(w http.ResponseWriter, r *http.Request) {
 	_, _ = w.Write(content)
 }
 
-func refuse(w http.ResponseWriter, status int, err error) {
+func writeError(w http.ResponseWriter, status int, err error) {
 	e := &api.Error{Code: api.CodeFailed, Message: err.Error()}
 	errors.As(err, &e)
 	w.Header().Set("Content-Type", "application/json")
@@ -146,18 +146,18 @@ func refuse(w http.ResponseWriter, status int, err error) {
 }
 
 const (
-	headerTimeout   = 10 * time.Second // also bounds the TLS handshake
-	strangerTimeout = time.Minute      // for a request without a valid token, and its answer
-	idleTimeout     = 2 * time.Minute  // longer than the usual intervals of Prometheus
-	maxHeaderBytes  = 32 << 10
-	maxStreams      = 100 // of one HTTP/2 connection
+	headerTimeout          = 10 * time.Second // also bounds the TLS handshake
+	unauthenticatedTimeout = time.Minute      // for a request without a valid token, and its answer
+	idleTimeout            = 2 * time.Minute  // longer than the usual intervals of Prometheus
+	maxHeaderBytes         = 32 << 10
+	maxStreams             = 100 // of one HTTP/2 connection
 )
 
 // Serve answers on l until ctx ends or l fails. It closes l and its connections.
 func Serve(ctx context.Context, l net.Listener, h http.Handler, errorLog *log.Logger) error {
 	srv := &http.Server{Handler: h, ErrorLog: errorLog, BaseContext: func(net.Listener) context.Context { return ctx },
-		ReadHeaderTimeout: headerTimeout, ReadTimeout: strangerTimeout, WriteTimeout: strangerTimeout, IdleTimeout: idleTimeout,
-		MaxHeaderBytes: maxHeaderBytes, HTTP2: &http.HTTP2Config{MaxConcurrentStreams: maxStreams, WriteByteTimeout: strangerTimeout}}
+		ReadHeaderTimeout: headerTimeout, ReadTimeout: unauthenticatedTimeout, WriteTimeout: unauthenticatedTimeout, IdleTimeout: idleTimeout,
+		MaxHeaderBytes: maxHeaderBytes, HTTP2: &http.HTTP2Config{MaxConcurrentStreams: maxStreams, WriteByteTimeout: unauthenticatedTimeout}}
 	defer srv.Close()
 	defer context.AfterFunc(ctx, func() { _ = srv.Close() })()
 	if err := srv.Serve(l); ctx.Err() == nil {

@@ -41,7 +41,7 @@ func serve(t *testing.T, node transport) func(request string, headers ...string)
 	var serving sync.WaitGroup
 	t.Cleanup(serving.Wait)
 	serving.Go(func() {
-		if err := l.Serve(t.Context(), fstest.MapFS{"index.html": {}, "lib/app.js": {Data: make([]byte, minCompressed)}}, node); err != nil {
+		if err := l.Serve(t.Context(), fstest.MapFS{"index.html": {}, "lib/app.js": {Data: make([]byte, minCompressedBytes)}}, node); err != nil {
 			t.Error(err)
 		}
 	})
@@ -90,11 +90,11 @@ func TestDocumentsAreTaggedAndCompressed(t *testing.T) {
 	ask := serve(t, answering(func(w http.ResponseWriter, r *http.Request) {
 		w.Header().Set("Content-Type", "application/json")
 		w.Header().Set(api.StaleHeader, r.URL.RawQuery)
-		_, _ = w.Write(make([]byte, minCompressed))
+		_, _ = w.Write(make([]byte, minCompressedBytes))
 	}))
 	for _, request := range []string{"GET /lib/app.js", "GET /v1/x"} {
 		first := ask(request)
-		if body, err := io.ReadAll(first.body); err != nil || len(body) != minCompressed || !first.compressed {
+		if body, err := io.ReadAll(first.body); err != nil || len(body) != minCompressedBytes || !first.compressed {
 			t.Errorf("%s: %d bytes, %v, %+v", request, len(body), err, first)
 		}
 		cached := "If-None-Match: " + first.header.Get("ETag")

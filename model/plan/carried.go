@@ -3,27 +3,27 @@ package plan
 import (
 	"cmp"
 	"fmt"
-	"maps"
 	"slices"
 	"strconv"
 	"time"
 
 	"github.com/isonomia-mesh/isonomia/model/config"
+	"github.com/isonomia-mesh/isonomia/model/plan/internal/query"
 	"github.com/isonomia-mesh/isonomia/model/state"
 	"github.com/isonomia-mesh/isonomia/model/types"
 )
 
-// This file composes servers of type postgresql and the databases that they carry.
+// This file composes servers of type postgresql, and the databases that they host. Such a server is the carrier of its databases.
 
-// serverGrace is the time that a server has for its last checkpoint.
-const serverGrace = 2 * time.Minute
+// serverShutdownTimeout is the time that a PostgreSQL server gets for its last checkpoint.
+const serverShutdownTimeout = 2 * time.Minute
 
-func (in Compose) component(s *config.Service) string {
+func (in Compose) custodyKeyOf(s *config.Service) string {
 	return state.CustodyKey(in.System, s.Name, s.Type)
 }
 
-// carrier returns InstanceSpec.Carrier for a service.
-func (in Compose) carrier(s *config.Service) string {
+// carrierOf returns the custody key of the database server or mirror that stores a service's data, or "" if the service stores its own.
+func (in Compose) carrierOf(s *config.Service) string {
 	if s.OnMirror() {
 		return state.MirrorKey(in.System)
 	}
@@ -33,20 +33,21 @@ func (in Compose) carrier(s *config.Service) string {
 	return state.CustodyKey(in.System, s.Container, types.PostgreSQLServer)
 }
 
-// ownCustody returns the custody that bears on where a service goes. Data that are in their carrier have none.
-func (in Compose) ownCustody(s *config.Service) state.Custody {
-	if !isManaged(s) {
+// custodyForPlacement returns the data ownership (custody) that affects a service's placement. It is zero for data stored in a server or mirror.
+func (in Compose) custodyForPlacement(s *config.Service) state.Custody {
+	if !query.IsManaged(s) {
 		return state.Custody{}
 	}
-	held := in.State.Custody.At(cmp.Or(in.conversionSource(s), in.component(s)))
-	if held.Carrier != "" && held.Carrier == in.carrier(s) {
+	held := in.State.Custody.At(cmp.Or(in.conversionSource(s), in.custodyKeyOf(s)))
+	if held.Carrier != "" && held.Carrier == in.carrierOf(s) {
 		return state.Custody{}
 	}
 	return held
 }
 
-// checkCarriers refuses servers that the cluster cannot run yet, and explains what a database's policy does not do in one.
-func (c *composer) checkCarriers() {
+// checkServersAndMirrors rejects servers and mirrors that some nodes do not support yet, and warns of database settings that have no effect in a
+// server.
+func (c *composer) checkServersAndMirrors() {
 	if c.in.Adapt {
 		return
 	}
@@ -61,7 +62,7 @@ func (c *composer) checkCarriers() {
 			c.fail(s.Range, "the setting mirror_free cannot be used, because not all nodes support mirror_free yet", upgradeHint)
 		}
 		if s.IsMirror() {
-			c.warnOfStrictMove(s)
+			c.warnOfStrictMirrorPause(s)
 			c.checkMirrorFree(s)
 		}
 		if !s.Carried {
@@ -77,44 +78,22 @@ func (c *composer) checkCarriers() {
 	}
 }
 
-// strandsData refuses a change of carrier for which no instance can dump the data. It returns a summary ("" if none) and a hint.
-func (in Compose) strandsData(s *config.Service) (summary, hint string) {
-	held := in.State.Custody.At(in.component(s))
+// checkMoveBetweenCarriers rejects moving data to another server or mirror if no running instance can dump it. summary is "" if the move is possible.
+func (in Compose) checkMoveBetweenCarriers(s *config.Service) (summary, hint string) {
+	held := in.State.Custody.At(in.custodyKeyOf(s))
 	dumps := func(r state.Instance) bool { return r.Managed && held.IsWith(r.InstanceSpec) && r.Halted == "" }
-	if held.Node == "" || held.Carrier == in.carrier(s) || slices.ContainsFunc(in.State.ServiceInstances(in.System, s.Name), dumps) {
+	if held.Node == "" || held.Carrier == in.carrierOf(s) || slices.ContainsFunc(in.State.ServiceInstances(in.System, s.Name), dumps) {
 		return "", ""
 	}
 	if s.OnMirror() || state.IsMirror(held.Carrier) {
 		return fmt.Sprintf("service %q is not running, so its data cannot be moved onto or off a mirrored disk", s.Name), "First deploy or start the service with its previous mirror setting. Then change mirror in a second deployment."
 	}
-	return fmt.Sprintf("the data of service %q is in %s, and cannot be moved because the service is not running there", s.Name, describeCarrier(held.Carrier)),
+	return fmt.Sprintf("the data of service %q is in %s, and cannot be moved because the service is not running there", s.Name, query.CarrierName(held.Carrier)),
 		"First deploy or start the service where its data is. Then move the service in a second deployment."
 }
 
-// CannotLeave returns the services whose data are to leave a carrier, although nothing can dump them any more.
-func CannotLeave(s *state.State, carrier string) (services []string) {
-	system, server, _ := state.SplitCustodyKey(carrier)
-	runs := slices.ContainsFunc(s.ServiceInstances(system, server), func(r state.Instance) bool { return r.RunsServer(carrier) })
-	for _, component := range s.Carried(carrier) {
-		_, service, _ := state.SplitCustodyKey(component)
-		held := s.Custody.At(component)
-		all := s.ServiceInstances(system, service)
-		leaves := func(r state.Instance) bool { return !r.Obsolete && r.CustodyKey() == component && r.Carrier != carrier }
-		canDump := runs && slices.ContainsFunc(all, func(r state.Instance) bool { return held.IsWith(r.InstanceSpec) })
-		if held.Node != "" && slices.ContainsFunc(all, leaves) && !canDump {
-			services = append(services, service)
-		}
-	}
-	return services
-}
-
-func describeCarrier(carrier string) string {
-	_, server, _ := state.SplitCustodyKey(carrier)
-	return cmp.Or(server, "another server")
-}
-
-// serverSettings returns the evaluated settings of a server as its module gets them.
-func (c *composer) serverSettings(s *config.Service, node string, given map[string]string) map[string]string {
+// postgresServerSettings checks the evaluated settings of a PostgreSQL server, and returns them in the form that its module expects.
+func (c *composer) postgresServerSettings(s *config.Service, node string, given map[string]string) map[string]string {
 	out := map[string]string{}
 	for _, name := range state.SortedKeys(given) {
 		if why, hint := types.RefusedValue(name, given[name]); why != "" {
@@ -122,7 +101,7 @@ func (c *composer) serverSettings(s *config.Service, node string, given map[stri
 			if e := s.Settings[name]; e != nil {
 				at = e.Range()
 			}
-			if !c.in.Adapt { // a failover goes on without it
+			if !c.in.Adapt { // A failover must not fail, so it just omits the setting.
 				c.fail(at, fmt.Sprintf("setting %.80q of service %q on %s is refused: %s", name, s.Name, c.in.State.NodeName(node), why), hint)
 			}
 			continue
@@ -135,8 +114,8 @@ func (c *composer) serverSettings(s *config.Service, node string, given map[stri
 	return out
 }
 
-// leadToCarrier replaces the settings with which a database would reach the node's own server.
-func (c *composer) leadToCarrier(s *config.Service, node string, settings map[string]string) {
+// pointSettingsAtServer changes a database's settings, so that it connects to the server of its own system instead of the node's server.
+func (c *composer) pointSettingsAtServer(s *config.Service, node string, settings map[string]string) {
 	server := c.named[s.Container]
 	for _, name := range types.CarrierSettings() {
 		delete(settings, name.String())
@@ -148,8 +127,8 @@ func (c *composer) leadToCarrier(s *config.Service, node string, settings map[st
 	settings[types.PostgreSQLPort.String()] = strconv.Itoa(ports[server.Ports[0].Name])
 }
 
-// followCarriers lets r follow the servers of the databases that it follows. So it restarts when a server gets other data.
-func (c *composer) followCarriers(r *state.InstanceSpec, deps []state.InstanceSpec) []state.InstanceSpec {
+// addServerDependencies makes r also follow the servers that host the databases which r follows. So r restarts when such a server gets other data.
+func (c *composer) addServerDependencies(r *state.InstanceSpec, deps []state.InstanceSpec) []state.InstanceSpec {
 	all := slices.Clone(deps)
 	for _, d := range deps {
 		isServer := func(o state.InstanceSpec) bool { return o.Service == d.Guest }
@@ -159,34 +138,4 @@ func (c *composer) followCarriers(r *state.InstanceSpec, deps []state.InstanceSp
 	}
 	slices.Sort(r.Follows)
 	return all
-}
-
-// ownSpec returns the spec of an instance without the settings that its carrier decides.
-func ownSpec(r state.InstanceSpec) state.Spec {
-	if r.Server() != "" {
-		r.Spec.Settings = maps.Clone(r.Spec.Settings)
-		for _, name := range types.CarrierSettings() {
-			delete(r.Spec.Settings, name.String())
-		}
-	}
-	return r.Spec
-}
-
-// carries reports whether the databases in a server are services, which are saved and restored one by one.
-func carries(r state.InstanceSpec) bool {
-	return types.Of(r.Spec.Type).Carries != "" && !r.IsImageServer()
-}
-
-// Endangers reports whether the data of used, which is r or a dependency, need a snapshot ahead of r's start. A client endangers
-// its database, not the whole server. A database that only restarts with its server endangers nothing.
-func Endangers(s *state.State, r, used state.InstanceSpec) bool {
-	if used.IsMirror() {
-		return false
-	}
-	if used.Key != r.Key {
-		return !carries(used)
-	}
-	return r.Server() == "" || !slices.ContainsFunc(s.ServiceInstances(r.System, r.Service), func(old state.Instance) bool {
-		return old.Obsolete && program(ownSpec(old.InstanceSpec)) == program(ownSpec(r))
-	})
 }

@@ -9,26 +9,28 @@ import (
 	"github.com/isonomia-mesh/isonomia/model/types"
 )
 
-// sortsOtherwise returns why indexes that a server makes on the node source would be wrong on the node id; "" if they would not.
-func (c *composer) sortsOtherwise(s *config.Service, source, id string, own, theirs types.Installation) string {
+// collationMismatch explains why indexes built on the node source would be corrupt on the node id, which sorts text differently. It returns "" if
+// they are safe.
+func (c *composer) collationMismatch(s *config.Service, source, id string, own, theirs types.Installation) string {
 	name := types.PostgreSQLCollations.String()
-	if !differ(own.Collation, theirs.Collation) && !differ(own.ICU, theirs.ICU) || s.Settings[name] != nil || c.info[id].Containers[s.Type][name].Text != "" {
+	if !areKnownAndDifferent(own.Collation, theirs.Collation) && !areKnownAndDifferent(own.ICU, theirs.ICU) || s.Settings[name] != nil || c.info[id].Containers[s.Type][name].Text != "" {
 		return ""
 	}
 	why := func(has, needed, indexes string) string {
 		return fmt.Sprintf("the node sorts text with %s instead of %s, which would corrupt %s: to use the node anyway and have the indexes rebuilt, set %s = %q", has, needed, indexes, name, types.AnyCollation)
 	}
-	switch use := collationUse(c.in.State, c.in.component(s), source); {
-	case use.LibC != "" && differ(own.Collation, theirs.Collation):
+	switch use := collationsInUse(c.in.State, c.in.custodyKeyOf(s), source); {
+	case use.LibC != "" && areKnownAndDifferent(own.Collation, theirs.Collation):
 		return why(own.Collation, theirs.Collation, use.LibC)
-	case use.ICU != "" && differ(own.ICU, theirs.ICU):
+	case use.ICU != "" && areKnownAndDifferent(own.ICU, theirs.ICU):
 		return why(own.ICU, theirs.ICU, use.ICU)
 	}
 	return ""
 }
 
-// collationUse returns what a server's primary has announced, or else what its predecessor has. Until one has, the C library counts.
-func collationUse(s *state.State, component, primary string) types.CollationUse {
+// collationsInUse returns the collations that a server's indexes depend on, as reported by its primary or else a former one. Without a report, it
+// assumes that they depend on the C library.
+func collationsInUse(s *state.State, component, primary string) types.CollationUse {
 	if use, known := types.CollationUses(s.Nodes.At(primary).Attributes)[component]; known {
 		return use
 	}
@@ -40,8 +42,8 @@ func collationUse(s *state.State, component, primary string) types.CollationUse 
 	return types.CollationUse{LibC: "indexes on text columns"}
 }
 
-// CollationsToAnnounce returns a node's next types.CollationUses. found has what it has seen since its agent started. A former
-// primary keeps its word until the next one has spoken.
+// CollationsToAnnounce returns the collation uses that a node should report next. found has those that it has detected since its agent started. A
+// former primary keeps its report until the new primary has made one.
 func CollationsToAnnounce(s *state.State, node string, found map[string]types.CollationUse) map[string]types.CollationUse {
 	uses := types.CollationUses(s.Nodes.At(node).Attributes)
 	maps.Copy(uses, found)

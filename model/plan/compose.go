@@ -9,6 +9,9 @@ import (
 	"github.com/hashicorp/hcl/v2"
 
 	"github.com/isonomia-mesh/isonomia/model/config"
+	"github.com/isonomia-mesh/isonomia/model/plan/internal/diff"
+	"github.com/isonomia-mesh/isonomia/model/plan/internal/inventory"
+	"github.com/isonomia-mesh/isonomia/model/plan/internal/query"
 	"github.com/isonomia-mesh/isonomia/model/state"
 	"github.com/isonomia-mesh/isonomia/model/suggest"
 	"github.com/isonomia-mesh/isonomia/model/types"
@@ -47,24 +50,6 @@ type Compose struct {
 	Only []string
 }
 
-// Manifest is all instances of one generation, with what it reserves.
-type Manifest struct {
-	Instances []state.InstanceSpec // in key order
-	Reserve   []state.Reservation
-	Release   []string
-	Counters  map[string]int
-	Policies  map[string]state.StatePolicy // by service: of those with managed state
-	Returns   []state.Return
-	Moves     int // as in Distribution
-	Warnings  []string
-	Digest    string
-	// Moved says why an instance leaves a node, by service and node id (movedKey).
-	Moved      map[string]string
-	Placements []Placement // of the services to explain
-	Ingresses  []state.Ingress
-	Paths      []PathUse
-}
-
 // upgradeHint is the hint for a model that uses a feature which some members do not support yet.
 const upgradeHint = "Upgrade isonomia on the remaining nodes. To see the version of each node, run isonomia members."
 
@@ -72,7 +57,7 @@ const upgradeHint = "Upgrade isonomia on the remaining nodes. To see the version
 type composer struct {
 	in        Compose
 	services  []*config.Service   // without the excluded, in name order
-	suspended map[string][]string // service -> the pin of its model, while followPrimaries has replaced that
+	suspended map[string][]string // service -> the pin of its model, while keepPrimariesAfterFailover has replaced that
 	decls     map[string]*config.NodeDecl
 	info      map[string]NodeInfo          // by node id
 	attrs     map[string]map[string]string // by node id: attributes without their provenance
@@ -83,16 +68,16 @@ type composer struct {
 	sick      []string                     // ids of the nodes that take nothing new
 	awaited   []string                     // ids of the nodes that are down and may come back
 	withheld  map[serviceOn]string         // lost instances that get no spare, with the reason
-	users     map[string][]*config.Service // see usersOf
+	users     map[string][]*config.Service // see clientsOf
 	index     map[string]int               // by node id: its place in nodes
 	lacking   map[string]map[string]string // by type: nodes that cannot run it, with the reason
 	fits      map[string][]string          // by askedOf: the nodes that may take such a service
 	moved     map[string]string
 	explained []Placement
 	named     map[string]*config.Service
-	bound     map[string]*group // by service: what must be on one node
-	holds     map[string]hold   // by service; nil if paths of nodes play no part
-	pathUsers []pathUser
+	bound     map[string]*group           // by service: what must be on one node
+	holds     map[string]hostPathLocation // by service; nil if paths of nodes play no part
+	pathUsers []hostPathUser
 	paths     []PathUse
 	lastGone  map[string][]*state.InstanceSpec // by service; nil until goneLast needs it
 	numbers   *allotter
@@ -101,12 +86,12 @@ type composer struct {
 	settled   map[string]map[string]string                  // service/node -> settings; nil while they are evaluated
 	existing  map[serviceOn][]*state.Instance               // in State, without savers
 	restarts  map[state.Slot]uint64                         // Spec.Restarted of the instances in Compose.Prefer
-	versions  map[string]majors                             // by server of type postgresql
+	versions  map[string]majorVersions                      // by server of type postgresql
 	secrets   config.Secrets
 	ingresses []state.Ingress
 	warnings  []string
 	diags     config.Diagnostics
-	used      usage
+	used      limitUsage
 }
 
 // serviceOn names a service on a node.
@@ -118,12 +103,12 @@ func (in Compose) composer() *composer {
 	n := len(in.Model.Services)
 	c := &composer{in: in, decls: map[string]*config.NodeDecl{}, reserved: make(map[string]state.Reservation, n), instances: make(map[string]map[state.Slot]*state.InstanceSpec, n),
 		settled: make(map[string]map[string]string, n), secrets: secretsOf(in.State, in.System, in.Adapt)}
-	c.used = usage{steps: config.Budget{Unlimited: in.Adapt}, processes: map[string]int{}}
-	c.ingresses = ingresses(in.Model, in.Excluded)
+	c.used = limitUsage{steps: config.Budget{Unlimited: in.Adapt}, processes: map[string]int{}}
+	c.ingresses = ingressesWithoutExcluded(in.Model, in.Excluded)
 	c.choose()
 	c.checkNodes()
 	c.checkTypes()
-	c.checkCarriers()
+	c.checkServersAndMirrors()
 	c.checkConversions()
 	c.checkDescriptions()
 	c.checkMetrics()
@@ -137,26 +122,26 @@ func (in Compose) composer() *composer {
 func (in Compose) Run() (Manifest, config.Diagnostics) {
 	c := in.composer()
 	if c.diags.HasErrors() {
-		return Manifest{}, c.problems()
+		return Manifest{}, c.diagnosticsToReport()
 	}
 	c.recall()
 	warnings, diags := c.in.changeSchemas(c.services)
 	c.warnings, c.diags = append(c.warnings, warnings...), append(c.diags, diags...)
-	c.chooseVersions()
+	c.chooseServerVersions()
 	if c.place(); c.in.State.Version < 3 {
 		refuseJobs(c)
 	}
 	c.numbers = newAllotter(in.State, func(r state.Reservation) bool { return r.System == in.System })
-	c.numbers.canShare = c.canShareNumber
+	c.numbers.canShare = c.canSharePortNumber
 	c.reserve()
 	c.checkVirtualAddresses()
 	if c.diags.HasErrors() {
-		return Manifest{}, c.problems()
+		return Manifest{}, c.diagnosticsToReport()
 	}
 	services := dependenciesFirst(c.services)
 	for _, s := range services {
-		if c.resolve(s); c.hopeless() {
-			return Manifest{}, c.problems()
+		if c.resolve(s); c.shouldAbort() {
+			return Manifest{}, c.diagnosticsToReport()
 		}
 	}
 	c.wake(services)
@@ -165,14 +150,14 @@ func (in Compose) Run() (Manifest, config.Diagnostics) {
 	if !in.Adapt {
 		c.diags = append(c.diags, ingressConflicts(in.State, in.System, in.Model, m)...)
 	}
-	return m, c.problems()
+	return m, c.diagnosticsToReport()
 }
 
 func (c *composer) lookUpNodes() {
 	c.info, c.index, c.fits, c.lacking = make(map[string]NodeInfo, c.in.State.Nodes.Len()), map[string]int{}, map[string][]string{}, map[string]map[string]string{}
 	c.attrs = map[string]map[string]string{}
 	for id, n := range c.in.State.Nodes.All() {
-		c.info[id] = nodeInfo(c.in.Model, n)
+		c.info[id] = inventory.NewNodeInfo(c.in.Model, n)
 		c.nodes = append(c.nodes, id)
 		if n.TakesNothingNew() != "" {
 			c.sick = append(c.sick, id)
@@ -213,13 +198,13 @@ func (c *composer) checkNodes() {
 	slices.Sort(names)
 	for _, d := range c.in.Model.Nodes {
 		c.decls[d.Name] = d
-		if !c.in.Adapt && !c.hopeless() && !slices.Contains(names, d.Name) {
+		if !c.in.Adapt && !c.shouldAbort() && !slices.Contains(names, d.Name) {
 			c.fail(d.Range, fmt.Sprintf("node %q is not a member of the cluster", d.Name), nodeHint(d.Name, names))
 		}
 	}
 	for _, service := range state.SortedKeys(c.in.Model.Distribution.Pin) {
 		for _, name := range c.in.Model.Distribution.Pin[service] {
-			if !c.in.Adapt && !c.hopeless() && !slices.Contains(names, name) {
+			if !c.in.Adapt && !c.shouldAbort() && !slices.Contains(names, name) {
 				c.fail(c.in.Model.Distribution.PinRange[service], fmt.Sprintf("service %q is pinned to node %q, which is not a member of the cluster", service, name), nodeHint(name, names))
 			}
 		}
@@ -240,7 +225,7 @@ func (c *composer) checkTypes() {
 				}
 				continue
 			}
-			if c.in.keepsApart(s, key) {
+			if c.in.mayIgnoreOldData(s, key) {
 				continue // its files are apart from those of other types
 			}
 			way := fmt.Sprintf("isonomia undeploy %s --delete-state", s.Name)
@@ -286,7 +271,7 @@ func (c *composer) recall() {
 		}
 	}
 	for _, r := range displaced {
-		c.recallDisplaced(r)
+		c.preferNumbersOfDisplaced(r)
 	}
 	for _, r := range c.in.Prefer {
 		prefer(r)
@@ -339,17 +324,17 @@ func (c *composer) resolve(s *config.Service) {
 	if c.settleJob(s) {
 		return
 	}
-	homes, hasPeers := c.homes(s), c.hasPeers(s)
+	homes, hasPeers := c.originalNodes(s), c.hasPeers(s)
 	for _, node := range c.where[s.Name] {
-		for index := range c.perNode(s, node) {
-			if c.hopeless() {
+		for index := range c.instancesPerNode(s, node) {
+			if c.shouldAbort() {
 				return
 			}
 			problems := len(c.diags)
 			r := c.resolveInstance(s, node, index)
 			r.Home, r.HasPeers = homes[node], hasPeers
 			c.instances[s.Name][r.Slot()] = r
-			if c.diags[problems:].HasErrors() || !c.allowsSiblings(s, r) {
+			if c.diags[problems:].HasErrors() || !c.allowsSeveralPerNode(s, r) {
 				break
 			}
 		}
@@ -365,10 +350,10 @@ func (c *composer) resolveInstance(s *config.Service, node string, index int) *s
 			r.Requires = append(r.Requires, program.String())
 		}
 	}
-	c.resolvePaths(s, &r)
-	c.checkPublished(s, node)
+	c.resolveHostPaths(s, &r)
+	c.checkPublishedAddresses(s, node)
 	r.Guest, r.Network = s.Container, s.Network
-	r.Replicates, r.Carrier = s.Replicates(), c.in.carrier(s)
+	r.Replicates, r.Carrier = s.Replicates(), c.in.carrierOf(s)
 	r.Mirrored = s.Mirrored
 	r.StartIfUnready = s.StartIfUnready
 	r.Managed, r.Job = s.State != nil && s.State.Managed, s.Type == types.Job
@@ -379,15 +364,15 @@ func (c *composer) resolveInstance(s *config.Service, node string, index int) *s
 	if r.Spec.Restarted = c.restarted(r); c.in.Restart.of(r) {
 		r.Args = c.in.Restart.Args
 	}
-	if r.OnDemand = onDemand(c.in.State, s); c.firstEdition() && r.OnDemand == nil {
-		c.asFirstEdition(s, &r)
+	if r.OnDemand = onDemand(c.in.State, s); c.usesFirstEdition() && r.OnDemand == nil {
+		c.convertToFirstEdition(s, &r)
 	} else if c.updates(s) && (r.OnDemand != nil || !c.asBefore(&r)) {
 		c.forUpdates(s, &r, deps)
 	}
-	tellIndex(&r)
+	setIndexEnvVariable(&r)
 	c.chooseLayer(s, &r)
-	c.follow(s, &r, deps)
-	c.checkReach(s, node)
+	c.followDependencies(s, &r, deps)
+	c.checkClosedPortAccess(s, node)
 	c.checkOnDemand(s, r)
 	checkRights(c, s, r)
 	checkLocale(c, s, r)
@@ -397,7 +382,7 @@ func (c *composer) resolveInstance(s *config.Service, node string, index int) *s
 	}
 	r.Halted = c.halted(r)
 	c.checkLimits(s, r)
-	c.tellPublicMoves(s, r)
+	c.warnOfRestartForPublicAddress(s, r)
 	return &r
 }
 
@@ -411,7 +396,7 @@ func copyMode(typ string) state.CopyMode {
 // key returns the key of an instance. An instance that is already in State keeps its key, even if an earlier release
 // computed keys differently. So an upgrade of Isonomia restarts nothing.
 func (c *composer) key(r state.InstanceSpec) string {
-	if key := c.reloadingKey(r); key != "" {
+	if key := c.keyOfReloadableInstance(r); key != "" {
 		return key
 	}
 	id := instanceID(r)
@@ -447,7 +432,7 @@ func (c *composer) dependencies(s *config.Service, node string) []state.Instance
 func (c *composer) usedNodes(s *config.Service, node, alias, target string) []string {
 	nodes := c.preferredNodes(target, node)
 	if !s.UsesAll(alias) && len(nodes) > 1 {
-		return []string{c.chosenNode(serviceOn{s.Name, node}, target, nodes)}
+		return []string{c.chooseDependencyNode(serviceOn{s.Name, node}, target, nodes)}
 	}
 	return nodes
 }
@@ -495,7 +480,7 @@ func (c *composer) zone(id string) string { return c.info[id].Attributes[state.A
 func (c *composer) attributes(id string) map[string]string {
 	attrs, known := c.attrs[id]
 	if !known {
-		attrs = plain(c.info[id].Attributes)
+		attrs = inventory.PlainValues(c.info[id].Attributes)
 		c.attrs[id] = attrs
 	}
 	return attrs
@@ -504,8 +489,8 @@ func (c *composer) attributes(id string) map[string]string {
 func (c *composer) scope(s *config.Service, node string) config.Scope {
 	n := c.in.State.Nodes.At(node)
 	ports, _ := c.portNumbers(s, node)
-	sc := config.Scope{Host: c.ownHost(s.Name, node), Announced: n.Host, Node: n.Name, Service: s.Name, Ports: ports, IDs: idNumbers(c, s, node), Sockets: c.in.sockets(s, node), Deps: map[string][]config.DepScope{}, NodeAttrs: c.attributes(node),
-		State: c.ownState(s, node), Files: s.Run != nil && s.Run.Files != nil, Secrets: c.secrets, Budget: &c.used.steps, Credentials: s.Run != nil && len(s.Run.Secrets) > 0, Edition: c.in.Model.Edition}
+	sc := config.Scope{Host: c.listenHostOf(s.Name, node), Announced: n.Host, Node: n.Name, Service: s.Name, Ports: ports, IDs: idNumbers(c, s, node), Sockets: c.in.sockets(s, node), Deps: map[string][]config.DepScope{}, NodeAttrs: c.attributes(node),
+		State: c.evaluateSelfState(s, node), Files: s.Run != nil && s.Run.Files != nil, Secrets: c.secrets, Budget: &c.used.steps, Credentials: s.Run != nil && len(s.Run.Secrets) > 0, Edition: c.in.Model.Edition}
 	for _, links := range []map[string]string{s.ConnectsTo, s.DependsOn} {
 		for alias, target := range links {
 			sc.Deps[alias] = c.depScopes(s, alias, target, node)
@@ -521,16 +506,16 @@ func (c *composer) depScopes(s *config.Service, alias, target, from string) []co
 	for _, id := range nodes {
 		n := c.in.State.Nodes.At(id)
 		ports, _ := c.portNumbers(t, id)
-		out = append(out, config.DepScope{Host: c.depHost(serviceOn{user, from}, serviceOn{target, id}), Node: n.Name, Service: target, Ports: ports, IDs: idNumbers(c, t, id), Sockets: c.in.sockets(t, id), Outputs: c.outputs(user, t, id, from)})
-		c.addConnection(s, alias, out[len(out)-1], id)
+		out = append(out, config.DepScope{Host: c.dependencyHost(serviceOn{user, from}, serviceOn{target, id}), Node: n.Name, Service: target, Ports: ports, IDs: idNumbers(c, t, id), Sockets: c.in.sockets(t, id), Outputs: c.outputs(user, t, id, from)})
+		c.addConnectionOutputs(s, alias, out[len(out)-1], id)
 	}
 	chosen := 0
 	if len(nodes) > 1 {
-		chosen = slices.Index(nodes, c.chosenNode(serviceOn{user, from}, target, nodes))
+		chosen = slices.Index(nodes, c.chooseDependencyNode(serviceOn{user, from}, target, nodes))
 		out[chosen].Chosen = true
 	}
-	if len(nodes) > 0 && c.isVirtual(s, from, alias, t) {
-		out[chosen].Virtual = c.virtualScope(s, alias, out[chosen], nodes[chosen])
+	if len(nodes) > 0 && c.usesVirtualAddress(s, from, alias, t) {
+		out[chosen].Virtual = c.withVirtualAddress(s, alias, out[chosen], nodes[chosen])
 	}
 	return out
 }
@@ -552,11 +537,11 @@ func (c *composer) outputs(user string, t *config.Service, id, from string) map[
 			settings[typ.Password.String()] = c.in.State.Credential(c.in.System, t.Name)
 		}
 	}
-	all := typ.Values(t.Name, c.stateDir(t, id), settings)
-	if c.firstEdition() {
+	all := typ.Values(t.Name, c.dataDirOnNode(t, id), settings)
+	if c.usesFirstEdition() {
 		delete(all, "password") // like logins, this output came later
 	} else if c.in.State.Version >= 3 && typ.HasLogin() {
-		all[types.LoginURL] = typ.URL(t.Name, user, c.depHost(serviceOn{user, from}, serviceOn{t.Name, id}), state.SecretPlaceholder(state.LoginSecret(t.Name, user)), settings)
+		all[types.LoginURL] = typ.URL(t.Name, user, c.dependencyHost(serviceOn{user, from}, serviceOn{t.Name, id}), state.SecretPlaceholder(state.LoginSecret(t.Name, user)), settings)
 	}
 	for _, o := range typ.Outputs {
 		if (id != from || t.Carried) && o.Local {
@@ -577,7 +562,7 @@ func (c *composer) settings(s *config.Service, node string) map[string]string {
 	}
 	out := map[string]string{}
 	if !s.IsImageServer() {
-		maps.Copy(out, plain(c.info[node].Containers[s.Type]))
+		maps.Copy(out, inventory.PlainValues(c.info[node].Containers[s.Type]))
 	}
 	if len(s.Settings) > 0 {
 		c.settled[key] = nil
@@ -587,9 +572,9 @@ func (c *composer) settings(s *config.Service, node string) map[string]string {
 		}
 	}
 	if s.Replicates() {
-		out = c.serverSettings(s, node, out)
+		out = c.postgresServerSettings(s, node, out)
 	} else if s.Carried {
-		c.leadToCarrier(s, node, out)
+		c.pointSettingsAtServer(s, node, out)
 	}
 	c.settled[key] = out
 	return out
@@ -597,7 +582,7 @@ func (c *composer) settings(s *config.Service, node string) map[string]string {
 
 func (c *composer) spec(s *config.Service, node string, index int) state.Spec {
 	sc := c.scope(s, node)
-	sc.Index = shownIndex(s, index)
+	sc.Index = selfIndexValue(s, index)
 	ports, scopes := c.portNumbers(s, node)
 	uid := c.reserved[state.Reservation{System: c.in.System, Service: s.Name, Resource: "uids"}.Key()].Number
 	system := config.SystemOf(sc.NodeAttrs)
@@ -626,11 +611,11 @@ func (c *composer) spec(s *config.Service, node string, index int) state.Spec {
 		}
 	}
 	if s.Replicates() {
-		sp.Grace = serverGrace
+		sp.Grace = serverShutdownTimeout
 	}
 	c.resolveVolumes(s, &sp)
 	if s.State != nil && (s.State.Drill > 0 || s.State.Verify != "") {
-		c.needsVersion7(s, "drills")
+		c.requireStateVersion7(s, "drills")
 	}
 	if s.State != nil && s.State.Freeze && c.in.State.Version < state.VerificationVersion {
 		c.fail(s.Range, fmt.Sprintf("service %q sets freeze, which not all nodes support yet", s.Name), upgradeHint)
@@ -653,7 +638,7 @@ func (c *composer) spec(s *config.Service, node string, index int) state.Spec {
 		sp.Settings = settings
 	}
 	var diags config.Diagnostics
-	if sp.Secrets, diags = given(s, sp, c.secrets, c.in.State.Version >= 3 && !c.firstEdition()); len(sp.Secrets) > 0 && c.in.State.Version < 3 {
+	if sp.Secrets, diags = given(s, sp, c.secrets, c.in.State.Version >= 3 && !c.usesFirstEdition()); len(sp.Secrets) > 0 && c.in.State.Version < 3 {
 		c.fail(s.Range, fmt.Sprintf("service %q uses secrets, which not all nodes support yet", s.Name), upgradeHint)
 	}
 	c.diags = append(c.diags, diags...)
@@ -721,10 +706,10 @@ func (c *composer) manifest() Manifest {
 	for _, r := range all {
 		m.Instances = append(m.Instances, *r)
 	}
-	c.noteProtocols(m.Instances)
+	c.setReservationProtocols(m.Instances)
 	m.Reserve, m.Release = reservationChanges(c.in, c.reserved)
-	m.Digest = DigestInstances(m.Instances, SortedValues(c.reserved))
-	m.publish(c.ingresses)
+	m.Digest = DigestInstances(m.Instances, query.SortedValues(c.reserved))
+	diff.Publish(&m, c.ingresses)
 	return m
 }
 

@@ -5,24 +5,26 @@ import (
 	"slices"
 
 	"github.com/isonomia-mesh/isonomia/model/config"
+	"github.com/isonomia-mesh/isonomia/model/plan/internal/query"
+	"github.com/isonomia-mesh/isonomia/model/plan/internal/timelines"
 	"github.com/isonomia-mesh/isonomia/model/state"
 	"github.com/isonomia-mesh/isonomia/model/types"
 )
 
-// This file composes the conversions of model/state/conversion.go.
+// This file composes conversions, in which data moves between a volume and a replicated server: see model/state/conversion.go.
 
-// conversionSource returns the component with whose data a service begins; "" if there is none.
+// conversionSource returns the component from which a service takes its data when replicas are added or removed, or "" if there is none.
 func (in Compose) conversionSource(s *config.Service) string {
 	volume := s.DataVolume()
 	imports := func(r state.Return) bool { return r.Service == s.Name && isImport(r) }
-	if volume == "" || !isManaged(s) || slices.ContainsFunc(in.Returns, imports) {
+	if volume == "" || !query.IsManaged(s) || slices.ContainsFunc(in.Returns, imports) {
 		return ""
 	}
-	return in.State.ConvertsFrom(in.component(s), volume)
+	return in.State.ConvertsFrom(in.custodyKeyOf(s), volume)
 }
 
-// convertsElsewhere returns why a node cannot convert the data of a service; "" if it can, or there are none to convert.
-func (in Compose) convertsElsewhere(s *config.Service, id string) string {
+// conversionObstacle explains why a node cannot run a service whose data is being converted on another node. Otherwise it returns "".
+func (in Compose) conversionObstacle(s *config.Service, id string) string {
 	source := in.conversionSource(s)
 	if holder := in.State.Custody.At(source).Node; source != "" && holder != id {
 		return fmt.Sprintf("replicas are being added to or removed from the service on %s, where its data is; the service can move to another node only in a later deployment", in.State.NodeName(holder))
@@ -30,10 +32,7 @@ func (in Compose) convertsElsewhere(s *config.Service, id string) string {
 	return ""
 }
 
-// convertedTimeline begins that of a volume whose data have come from a server. Its earlier snapshots are far behind.
-const convertedTimeline = "converted "
-
-// checkConversions refuses those that could not be carried out, and changes that would leave a database without its data.
+// checkConversions rejects additions or removals of replicas that cannot be carried out, or that would leave a database without its data.
 func (c *composer) checkConversions() {
 	for _, s := range c.services {
 		if !c.in.Adapt && s.HasImage() {
@@ -57,15 +56,15 @@ func (c *composer) checkImageServer(s *config.Service) {
 	if s.IsImageServer() && c.in.State.Version < state.ImageServerVersion {
 		c.fail(s.Range, fmt.Sprintf("service %q is a container image with replicas, which not all nodes support yet", s.Name), upgradeHint)
 	}
-	if had := c.in.State.Replication.At(c.in.component(s)).Volume; had != "" && had != s.DataVolume() {
+	if had := c.in.State.Replication.At(c.in.custodyKeyOf(s)).Volume; had != "" && had != s.DataVolume() {
 		c.fail(s.Range, fmt.Sprintf("service %q keeps its data in %s, and cannot change its volume while it has replicas", s.Name, had),
 			"Keep the current volume, or first deploy the service without replicas.")
 	}
-	old, _ := wantedOf(c.in.State, c.in.System, s.Name)
+	old, _ := query.WantedInstance(c.in.State, c.in.System, s.Name)
 	if !old.IsImageServer() || s.IsImageServer() {
 		return
 	}
-	// Nobody could tell beforehand whether the new program finds the data.
+	// With another image or volume, it is impossible to tell in advance whether the program will find the data.
 	pkg, _ := s.PackageFor(config.SystemOf(c.in.State.Nodes.At(old.Node).Attributes), c.in.Packages)
 	dropped := func(b state.Bind) bool {
 		return b.Shared != "" && !slices.ContainsFunc(s.Binds(), func(o state.Bind) bool { return o.At == b.At && o.Shared == b.Shared && o.Subpath == b.Subpath })
@@ -76,21 +75,21 @@ func (c *composer) checkImageServer(s *config.Service) {
 	}
 }
 
-// keepsApart reports whether a service can run although a component of another type has data under its name.
-func (in Compose) keepsApart(s *config.Service, component string) bool {
+// mayIgnoreOldData reports whether a service can run although its name still has data of another service type, the given component.
+func (in Compose) mayIgnoreOldData(s *config.Service, component string) bool {
 	_, _, was := state.SplitCustodyKey(component)
 	if volume := in.State.Replication.At(component).Volume; volume != "" {
 		return in.Model.VolumeHolder(volume) != nil
 	}
-	if was == types.Process { // those are its image's other volumes
+	if was == types.Process { // That data is in the other volumes of the service's image.
 		return s.IsImageServer() && len(in.State.VolumeHolders(in.System, s.DataVolume())) > 0
 	}
-	return was == types.PostgreSQLServer && !isManaged(s) && !slices.ContainsFunc(lastDeployed(in.State, in.System, s.Name), state.InstanceSpec.IsImageServer)
+	return was == types.PostgreSQLServer && !query.IsManaged(s) && !slices.ContainsFunc(lastDeployedInstances(in.State, in.System, s.Name), state.InstanceSpec.IsImageServer)
 }
 
-// leasesOfConversions returns those under which data run that are still to be converted. They keep their policies: the next ones
-// may be unlimited, and would then forbid a failover after a rollback.
-func leasesOfConversions(s *state.State, system string) (keys []string) {
+// leasesOfPendingConversions returns the leases of data that still awaits its conversion. They keep their current policies, because the new ones may
+// be unlimited, and would then prevent a failover after a rollback.
+func leasesOfPendingConversions(s *state.State, system string) (keys []string) {
 	for r := range s.SystemRefs(system) {
 		if !r.Managed || r.Obsolete {
 			continue
@@ -100,4 +99,9 @@ func leasesOfConversions(s *state.State, system string) (keys []string) {
 		}
 	}
 	return keys
+}
+
+func isImport(r state.Return) bool {
+	_, err := fmt.Sscanf(r.Timeline, timelines.ImportTimelineFormat, new(uint64))
+	return err == nil
 }

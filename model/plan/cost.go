@@ -6,96 +6,98 @@ import (
 	"time"
 
 	"github.com/isonomia-mesh/isonomia/model/config"
+	"github.com/isonomia-mesh/isonomia/model/plan/internal/query"
+	"github.com/isonomia-mesh/isonomia/model/plan/internal/snapshots"
 	"github.com/isonomia-mesh/isonomia/model/state"
 	"github.com/isonomia-mesh/isonomia/model/types"
 )
 
-// This file says what the death of nodes, with their disks, costs a system. It composes nothing, so it can try each node of a
-// large cluster. stakes.go gathers the facts, and remedy.go says what would help.
+// This file estimates the downtime and data loss of a system if nodes fail together with their disks. It composes no manifest, so it is fast enough
+// to try each node of a large cluster. stakes.go gathers the facts, and remedy.go suggests improvements.
 
-// Downtime says what ends the outage of a service. A greater one is worse.
+// Downtime classifies a service's outage by the event that ends it. A greater value is worse.
 type Downtime int
 
-// Downtimes.
+// Values of Downtime.
 const (
 	NoDowntime      Downtime = iota
-	UntilSpare               // it starts on another node, or its server gives up a replica
-	UntilPromotion           // of a replica
-	UntilNewReplica          // a strict server commits nothing without one
-	UntilTakeOver            // from a snapshot
-	UntilOperator            // a person could let it go on from a copy
-	UntilReturn              // of the node
+	UntilSpare               // until the service starts on another node, or its database server drops a failed replica
+	UntilPromotion           // until a replica becomes the primary
+	UntilNewReplica          // until there is a new replica, without which a strict server commits nothing
+	UntilTakeOver            // until another node continues from a snapshot
+	UntilOperator            // until an operator restarts the service from a copy
+	UntilReturn              // until the failed node comes back
 )
 
-// DataLoss says how much of a service's data is gone. A greater one is worse.
+// DataLoss says how much of a service's data a node failure destroys. A greater value is worse.
 type DataLoss int
 
-// Losses of data.
+// Values of DataLoss.
 const (
 	LosesNothing DataLoss = iota
-	LosesWrites           // those since a snapshot
+	LosesWrites           // the writes since the last snapshot are lost
 	LosesAll
 )
 
-// Fate is what the death of nodes does to one service.
+// Fate describes the downtime and data loss of one service when nodes fail.
 type Fate struct {
 	Service string
-	Node    string // id of a dead node that causes it
-	Passive bool   // it is no program that serves
+	Node    string // id of a failed node that causes the damage
+	Passive bool   // the service is a volume or mirror, not a program that serves clients
 
 	Downtime Downtime
-	Wait     time.Duration // until a promotion or a take-over
-	NoQuorum bool          // no leader would be left to end its downtime
-	Stranded bool          // no other node could run it
+	Wait     time.Duration // time until a replica is promoted, or another node takes over
+	NoQuorum bool          // the cluster would have no leader to end the downtime
+	Stranded bool          // no other node could run the service
 
 	Loss DataLoss
-	Path string // of the node, if the lost data are there
-	// These describe the snapshot that LosesWrites goes back to. One that is only planned has no time, and its interval as Age.
+	Path string // the host path, if the lost data is in one
+	// These fields describe the snapshot that remains with LosesWrites. A snapshot that is only planned has no CopyAt, and its interval as Age.
 	CopyAt   time.Time
 	Age      time.Duration
 	IsBackup bool
 }
 
-// Cost is the worst that deaths do to a system.
+// Cost is the worst downtime and data loss that node failures cause in a system, with a suggested remedy.
 type Cost struct {
-	// Down has the fates with the worst Downtime, and Lost those with the worst Loss. Each begins with its gravest.
+	// Down has the services with the worst Downtime, and Lost those with the worst Loss. Both start with the most severe case.
 	Down, Lost []Fate
 	Remedy     Remedy
 }
 
-// Voters are the members that vote.
+// Voters describes the nodes that vote in Raft.
 type Voters struct {
 	Count int
-	Up    []string // ids
+	Up    []string // ids of the voters that are up
 }
 
-// VotersIn returns the Voters with these ids.
+// VotersIn returns the Voters for a list of node ids, looking up which of them are up.
 func VotersIn(s *state.State, ids []string) Voters {
 	return Voters{Count: len(ids), Up: slices.DeleteFunc(slices.Clone(ids), func(id string) bool { return s.Nodes.At(id).Down })}
 }
 
-func (v Voters) holdWithout(dead ...string) bool {
-	return len(v.Up)-len(both(v.Up, dead)) > v.Count/2
+func (v Voters) haveQuorumWithout(dead ...string) bool {
+	return len(v.Up)-len(query.Intersect(v.Up, dead)) > v.Count/2
 }
 
-// detection is about how long the cluster takes to notice a death and to act on it.
-const detection = 5 * time.Second
+// failureDetectionTime is roughly how long the cluster takes to notice a failed node and to react.
+const failureDetectionTime = 5 * time.Second
 
-// CostOf returns what it costs if these nodes die together.
-func (x *Stakes) CostOf(dead ...string) Cost { return x.worst(x.fates(dead)) }
+// CostOf returns the system's downtime and data loss if the given nodes fail at the same time.
+func (x *Stakes) CostOf(dead ...string) Cost { return x.worstCost(x.fatesIfNodesFail(dead)) }
 
-// CostOfAny returns the worst that the death of a single node costs.
+// CostOfAny returns the worst downtime and data loss that the failure of any single node causes.
 func (x *Stakes) CostOfAny() Cost {
 	var all []Fate
 	for _, id := range x.nodes {
-		if len(x.hosted[id]) > 0 || slices.Contains(x.voters.Up, id) {
-			all = append(all, x.fates([]string{id})...)
+		if len(x.servicesByNode[id]) > 0 || slices.Contains(x.voters.Up, id) {
+			all = append(all, x.fatesIfNodesFail([]string{id})...)
 		}
 	}
-	return x.worst(all)
+	return x.worstCost(all)
 }
 
-func (x *Stakes) worst(all []Fate) (cost Cost) {
+func (x *Stakes) worstCost(all []Fate) (cost Cost) {
 	downtime := UntilSpare
 	loss := LosesWrites
 	for _, f := range all {
@@ -112,34 +114,34 @@ func (x *Stakes) worst(all []Fate) (cost Cost) {
 	}
 	slices.SortStableFunc(cost.Down, func(a, b Fate) int { return cmp.Compare(b.Wait, a.Wait) })
 	slices.SortStableFunc(cost.Lost, func(a, b Fate) int { return cmp.Compare(b.Age, a.Age) })
-	cost.Remedy = x.remedy(cost)
+	cost.Remedy = x.chooseRemedy(cost)
 	return cost
 }
 
-// death is one case of dead nodes.
-type death struct {
+// failureScenario simulates what happens to a system when some nodes fail.
+type failureScenario struct {
 	*Stakes
-	dead     []string
-	then     *state.State
-	quorum   bool
-	spares   map[string]string // by service: its next node
-	newNeeds nodeNeeds         // of the spares
+	dead              []string
+	stateAfterFailure *state.State
+	quorum            bool
+	replacementNodes  map[string]string // the replacement node of each service, by service name
+	newNeeds          resourcesByNode   // resources that the replacement instances need
 }
 
-func (x *Stakes) deathOf(dead ...string) *death {
+func (x *Stakes) simulateFailure(dead ...string) *failureScenario {
 	then := WithNodes(x.in.State, func(n state.Node) state.Node {
 		n.Down = true
 		n.Fenced = true
 		return n
 	}, dead...)
-	return &death{Stakes: x, dead: dead, then: then, quorum: x.voters.holdWithout(dead...), spares: map[string]string{}, newNeeds: nodeNeeds{}}
+	return &failureScenario{Stakes: x, dead: dead, stateAfterFailure: then, quorum: x.voters.haveQuorumWithout(dead...), replacementNodes: map[string]string{}, newNeeds: resourcesByNode{}}
 }
 
-func (x *Stakes) fates(dead []string) (all []Fate) {
-	d := x.deathOf(dead...)
-	done := map[*config.Service]bool{} // by the first member of a unit
+func (x *Stakes) fatesIfNodesFail(dead []string) (all []Fate) {
+	d := x.simulateFailure(dead...)
+	done := map[*config.Service]bool{} // keyed by the first service of each placement unit
 	for _, id := range dead {
-		affected := x.hosted[id]
+		affected := x.servicesByNode[id]
 		if !d.quorum {
 			affected = slices.Concat(affected, x.services)
 		}
@@ -153,21 +155,21 @@ func (x *Stakes) fates(dead []string) (all []Fate) {
 	return all
 }
 
-// fatesOfUnit returns the fates of services that move only together, and so are down for as long as the slowest.
-func (d *death) fatesOfUnit(unit []*config.Service, node string) (all []Fate) {
+// fatesOfUnit returns the outcome for services that can only move together, and so are all down for as long as the slowest one.
+func (d *failureScenario) fatesOfUnit(unit []*config.Service, node string) (all []Fate) {
 	var slowest Fate
 	mustMove := false
 	for _, s := range unit {
 		if len(d.where[s.Name]) == 0 {
 			continue
 		}
-		f := d.fateOf(s)
+		f := d.fateOfService(s)
 		all = append(all, f)
 		slowest.Downtime = max(slowest.Downtime, f.Downtime)
 		slowest.Wait = max(slowest.Wait, f.Wait)
-		mustMove = mustMove || !d.survives(s.Name)
+		mustMove = mustMove || !d.hasSurvivingInstance(s.Name)
 	}
-	stranded := mustMove && !d.findSpare(unit)
+	stranded := mustMove && !d.findReplacementNode(unit)
 	noQuorum := !d.quorum && slowest.Downtime != NoDowntime
 	if stranded || noQuorum {
 		slowest.Downtime = UntilReturn
@@ -189,29 +191,29 @@ func (d *death) fatesOfUnit(unit []*config.Service, node string) (all []Fate) {
 	return all
 }
 
-func (d *death) isAlive(id string) bool { return !slices.Contains(d.dead, id) }
+func (d *failureScenario) isNodeAlive(id string) bool { return !slices.Contains(d.dead, id) }
 
-func (d *death) survives(service string) bool {
-	return slices.ContainsFunc(d.where[service], d.isAlive)
+func (d *failureScenario) hasSurvivingInstance(service string) bool {
+	return slices.ContainsFunc(d.where[service], d.isNodeAlive)
 }
 
-// fateOf returns the fate of a service by itself, if there is a leader and room for it.
-func (d *death) fateOf(s *config.Service) Fate {
+// fateOfService returns the outcome for one service alone, assuming that the cluster has a leader and a node with room for it.
+func (d *failureScenario) fateOfService(s *config.Service) Fate {
 	f := Fate{Service: s.Name, Passive: s.Type == types.Volume || s.IsMirror()}
-	isClusterMember := len(d.where[s.Name]) > 1 && slices.Contains(linked(s), s.Name)
+	isClusterMember := len(d.where[s.Name]) > 1 && slices.Contains(query.LinkedServices(s), s.Name)
 	switch {
-	case s.Carried: // it shares the fate of its server
-	case d.survives(s.Name):
+	case s.Carried: // A hosted database has the same outcome as its server.
+	case d.hasSurvivingInstance(s.Name):
 		f.Downtime = d.downtimeOfSurvivor(s)
-	case isManaged(s):
-		d.followData(s, &f)
+	case query.IsManaged(s):
+		d.predictDataRecovery(s, &f)
 	case isClusterMember:
 		f.Downtime = UntilReturn
 	default:
 		f.Downtime = UntilSpare
 	}
-	fellowsHaveData := isClusterMember && d.survives(s.Name)
-	if fellowsHaveData || len(both(d.dead, d.where[s.Name])) == 0 {
+	fellowsHaveData := isClusterMember && d.hasSurvivingInstance(s.Name)
+	if fellowsHaveData || len(query.Intersect(d.dead, d.where[s.Name])) == 0 {
 		return f
 	}
 	if f.Path = d.dataPaths[s.Name]; f.Path != "" || d.hasUnmanagedData(s) {
@@ -220,53 +222,53 @@ func (d *death) fateOf(s *config.Service) Fate {
 	return f
 }
 
-// downtimeOfSurvivor is for a service whose node lives, but which may need a replica or a leader.
-func (d *death) downtimeOfSurvivor(s *config.Service) Downtime {
+// downtimeOfSurvivor returns the downtime of a service whose own node is still up, but which may need a replica or a leader.
+func (d *failureScenario) downtimeOfSurvivor(s *config.Service) Downtime {
 	server := d.failsOverWith(s)
-	replication := d.then.Replication.At(d.in.component(server))
+	replication := d.stateAfterFailure.Replication.At(d.in.custodyKeyOf(server))
 	awaited := replication.Nodes(state.CatchingUp, state.Sync)
 	switch {
-	case len(both(awaited, d.dead)) > 0:
+	case len(query.Intersect(awaited, d.dead)) > 0:
 		return max(UntilSpare, d.downtimeIfStrict(server, replication.Primary))
-	case len(awaited) > 0 && d.policy(server).FailsOver(): // its replicas stand in for the lease
-	case !d.quorum && d.isLeased(s):
+	case len(awaited) > 0 && d.policy(server).FailsOver(): // The server needs no leader, because its replicas take the place of the lease.
+	case !d.quorum && d.stopsWithoutLeader(s):
 		return UntilReturn
 	}
 	return NoDowntime
 }
 
-// downtimeIfStrict returns how long a server's commits on a node wait for a replica.
-func (d *death) downtimeIfStrict(s *config.Service, primary string) Downtime {
-	canFollow := func(id string) bool { return id != primary && !d.then.Nodes.At(id).Down }
+// downtimeIfStrict returns how long a strict server, which commits nothing without a replica, must wait for one. It is NoDowntime for other servers.
+func (d *failureScenario) downtimeIfStrict(s *config.Service, primary string) Downtime {
+	canFollow := func(id string) bool { return id != primary && !d.stateAfterFailure.Nodes.At(id).Down }
 	switch {
-	case !d.policy(s).Strict, slices.ContainsFunc(d.then.Replication.At(d.in.component(s)).Nodes(state.Sync), canFollow):
+	case !d.policy(s).Strict, slices.ContainsFunc(d.stateAfterFailure.Replication.At(d.in.custodyKeyOf(s)).Nodes(state.Sync), canFollow):
 		return NoDowntime
-	case slices.ContainsFunc(d.replicasOf(s).usable(d.nodes), canFollow):
+	case slices.ContainsFunc(d.replicaPlannerFor(s).usableNodes(d.nodes), canFollow):
 		return UntilNewReplica
 	}
 	return UntilReturn
 }
 
-// followData fills in from which copy a managed service of a dead node goes on, and when.
-func (d *death) followData(s *config.Service, f *Fate) {
+// predictDataRecovery records in f from which replica or snapshot a service on a failed node continues, and when.
+func (d *failureScenario) predictDataRecovery(s *config.Service, f *Fate) {
 	server := d.failsOverWith(s)
 	policy := d.policy(server)
-	best, found := d.then.Copies(d.in.component(s)).Best(func(x state.Copy) bool {
+	best, found := d.stateAfterFailure.Copies(d.in.custodyKeyOf(s)).Best(func(x state.Copy) bool {
 		return x.InReach && x.Replica.HasAll() || x.Loads() || x.Unlisted
 	})
 	f.Downtime = UntilOperator
 	if best.IsReplica() {
-		d.spares[s.Name] = best.Node
+		d.replacementNodes[s.Name] = best.Node
 		if policy.FailsOver() {
 			f.Downtime = max(UntilPromotion, d.downtimeIfStrict(server, best.Node))
-			f.Wait = detection + cmp.Or(policy.TakeOver, DefaultPromotion)
+			f.Wait = failureDetectionTime + cmp.Or(policy.TakeOver, DefaultPromotion)
 		}
 		return
 	}
-	if s.IsMirror() { // the states on it go on from their own snapshots
+	if s.IsMirror() { // The volumes on the mirror continue from their own snapshots.
 		return
 	}
-	every, isBackup := d.promisedCopy(s)
+	every, isBackup := d.promisedCopyInterval(s)
 	switch {
 	case d.planned && every > 0:
 		f.Age = every
@@ -281,42 +283,43 @@ func (d *death) followData(s *config.Service, f *Fate) {
 		return
 	}
 	f.Loss = LosesWrites
-	d.tryTakeOver(s, f)
+	d.predictTakeOver(s, f)
 }
 
-// tryTakeOver shortens the downtime of a service with a snapshot elsewhere, if it goes on from that without a person.
-func (d *death) tryTakeOver(s *config.Service, f *Fate) {
-	wait, ever := takeOverAfter(d.policy(s))
+// predictTakeOver shortens the downtime in f if another node would automatically continue from the service's snapshot.
+func (d *failureScenario) predictTakeOver(s *config.Service, f *Fate) {
+	wait, ever := snapshots.TakeOverDelay(d.policy(s))
 	if !ever || d.policy(d.failsOverWith(s)).Replicas > 0 {
 		return
 	}
 	if !d.planned {
-		// TakeOverOf would search the whole system for each store. One that holds back the others has the worst fate itself.
-		cmd, _, why := takeOverAlone(d.then, d.in.component(s), d.now)
+		// Each store is checked alone, because TakeOverOf would search the whole system each time. A store that blocks the others has the worst
+		// outcome itself.
+		cmd, _, why := takeOverAlone(d.stateAfterFailure, d.in.custodyKeyOf(s), d.now)
 		if why != "" {
 			return
 		}
-		f.CopyAt = d.then.Snapshots.At(state.SnapshotKey(cmd.System, cmd.Service, cmd.Container, cmd.Snapshot)).At
+		f.CopyAt = d.stateAfterFailure.Snapshots.At(state.SnapshotKey(cmd.System, cmd.Service, cmd.Container, cmd.Snapshot)).At
 		f.Age = d.now.Sub(f.CopyAt)
 	}
 	f.Downtime = UntilTakeOver
-	f.Wait = 2*detection + wait // the node is fenced first
+	f.Wait = 2*failureDetectionTime + wait // the failed node must first be detected and fenced
 }
 
-// findSpare gives a unit the first node that could take it, and reports whether there is one. Unlike a repair, it moves no
-// other service to make room.
-func (d *death) findSpare(unit []*config.Service) bool {
-	if slices.ContainsFunc(unit, func(s *config.Service) bool { return d.spares[s.Name] != "" }) { // a replica has its room
+// findReplacementNode assigns services that move together to the first node that could run them, and reports whether there is one. Unlike a real
+// repair, it moves no other service to make room.
+func (d *failureScenario) findReplacementNode(unit []*config.Service) bool {
+	if slices.ContainsFunc(unit, func(s *config.Service) bool { return d.replacementNodes[s.Name] != "" }) { // The node of a replica has already reserved room for the service.
 		return true
 	}
 	for _, id := range d.nodes {
-		if !d.isAlive(id) || slices.ContainsFunc(unit, func(s *config.Service) bool { return !d.admits(s, id) }) {
+		if !d.isNodeAlive(id) || slices.ContainsFunc(unit, func(s *config.Service) bool { return !d.placementAllows(s, id) }) {
 			continue
 		}
-		if needs, fits := d.roomFor(unit, id); fits {
+		if needs, fits := d.resourcesIfFitting(unit, id); fits {
 			d.newNeeds.add(id, needs)
 			for _, s := range unit {
-				d.spares[s.Name] = id
+				d.replacementNodes[s.Name] = id
 			}
 			return true
 		}
@@ -324,37 +327,37 @@ func (d *death) findSpare(unit []*config.Service) bool {
 	return false
 }
 
-// admits reports whether the rules of placement let a service go to a node.
-func (d *death) admits(s *config.Service, id string) bool {
+// placementAllows reports whether the placement rules allow a service to move to a node.
+func (d *failureScenario) placementAllows(s *config.Service, id string) bool {
 	if d.dataPaths[s.Name] != "" || !d.in.pinAllows(s.Name, d.info[id].Name) {
 		return false
 	}
-	if d.refusal(s, id) != "" || lackOf(s, d.info[id]) != "" || d.cannotLoad(s, id) != "" {
+	if d.refusal(s, id) != "" || lackOf(s, d.info[id]) != "" || d.dataLoadObstacle(s, id) != "" {
 		return false
 	}
 	if g := d.bound[s.Name]; g != nil && !g.single {
 		isOutOfReach := func(u localUse) bool {
-			return u.service == s && d.survives(u.target.Name) && !slices.Contains(d.where[u.target.Name], id)
+			return u.service == s && d.hasSurvivingInstance(u.target.Name) && !slices.Contains(d.where[u.target.Name], id)
 		}
 		if slices.ContainsFunc(g.uses, isOutOfReach) {
 			return false
 		}
 	}
-	return !slices.ContainsFunc(d.rivals[s.Name], func(r rival) bool {
+	return !slices.ContainsFunc(d.antiAffinityPeers[s.Name], func(r antiAffinityPeer) bool {
 		isNear := func(other string) bool {
 			domain, has := d.info[other].Attributes[r.attribute]
-			return d.isAlive(other) && (other == id || has && domain.Text == d.info[id].Attributes[r.attribute].Text)
+			return d.isNodeAlive(other) && (other == id || has && domain.Text == d.info[id].Attributes[r.attribute].Text)
 		}
-		return isNear(d.spares[r.service]) || slices.ContainsFunc(d.where[r.service], isNear)
+		return isNear(d.replacementNodes[r.service]) || slices.ContainsFunc(d.where[r.service], isNear)
 	})
 }
 
-func (d *death) roomFor(unit []*config.Service, id string) (needs map[string]int64, fits bool) {
+func (d *failureScenario) resourcesIfFitting(unit []*config.Service, id string) (needs map[string]int64, fits bool) {
 	needs = map[string]int64{}
 	for _, s := range unit {
 		for name, amount := range s.Needs {
-			needs[name] += amount * int64(d.perNode(s, id))
-			if d.taken[id][name]+d.newNeeds[id][name]+needs[name] > d.capacity(id, name) {
+			needs[name] += amount * int64(d.instancesPerNode(s, id))
+			if d.usedResources[id][name]+d.newNeeds[id][name]+needs[name] > d.capacity(id, name) {
 				return nil, false
 			}
 		}

@@ -2,10 +2,10 @@ package plan
 
 import "fmt"
 
-// descriptionsVersion is the State version from which every member can parse description and group.
+// descriptionsVersion is the first State version in which every member can parse the attributes description and group.
 const descriptionsVersion = 8
 
-// checkDescriptions refuses a model that an older member could not compose again as the leader.
+// checkDescriptions rejects descriptions and groups while a member runs an older release, which could not compose the model if it became leader.
 func (c *composer) checkDescriptions() {
 	if c.in.Adapt || c.in.State.Version >= descriptionsVersion {
 		return

@@ -40,11 +40,3 @@ func DigestInstances(instances []state.InstanceSpec, reserved []state.Reservatio
 	_ = enc.Encode(keys)
 	return hex.EncodeToString(h.Sum(nil)[:16])
 }
-
-func SortedValues[V any](m map[string]V) []V {
-	out := make([]V, 0, len(m))
-	for _, k := range state.SortedKeys(m) {
-		out = append(out, m[k])
-	}
-	return out
-}

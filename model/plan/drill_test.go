@@ -149,3 +149,5 @@ func TestQueuesMayEmpty(t *testing.T) {
 	record.Latest = state.Amounts{"rows.orders": 0, "rows.jobs": 2}
 	want("table jobs went from 50 to 2 rows")
 }
+
+func atMinute(n int) time.Time { return time.Date(2030, 1, 1, 0, n, 0, 0, time.UTC) }

@@ -9,15 +9,16 @@ import (
 	"time"
 
 	"github.com/isonomia-mesh/isonomia/model/config"
+	"github.com/isonomia-mesh/isonomia/model/plan/internal/transplant"
 	"github.com/isonomia-mesh/isonomia/model/state"
 	"github.com/isonomia-mesh/isonomia/model/types"
 )
 
-// No release wrote the edition into its intents, but their instances show it: the first edition has keys of its own.
-// It is still composed with those keys, so the evidence survives a failover, and members with the first release compute
-// the same plans.
+// An edition is a version of the model language. Deployments (intents) do not record their edition, but the instance keys of the first edition are
+// recognisable. Such a model is still composed with those keys, so that the evidence survives a failover, and members that run the first release
+// compute the same plans.
 
-// NewEdition returns the edition of a model that is deployed now. Any member may have to compose it again.
+// NewEdition returns the language edition for a new deployment: the first edition while any member runs the first release, else the current one.
 func NewEdition(s *state.State) config.Edition {
 	for _, n := range s.Nodes.All() {
 		if n.StateMax == 1 && !n.Left && !n.Removed {
@@ -27,28 +28,28 @@ func NewEdition(s *state.State) config.Edition {
 	return config.CurrentEdition
 }
 
-// StoredModel parses an intent's source by the rules that it was deployed with. An intent that undeploys everything has
-// no source, and gives an empty model.
+// StoredModel parses the model of a stored deployment (intent) by the rules that it was deployed with. An undeploy has no source, and gives an empty
+// model.
 func StoredModel(parse config.Parser, s *state.State, in state.Intent) (*config.Model, config.Diagnostics) {
 	if len(in.Source.Files) == 0 {
 		return &config.Model{}, nil
 	}
-	parse = transplanting(orDeployed(parse), in.Source.Transplant)
+	parse = transplant.Parser(withDeployedModelFallback(parse), in.Source.Transplant)
 	current, diags := parse(in.Source)
 	had := firstEditionInstances(s, in)
 	if len(had) == 0 {
-		return withStrandedStates(s, in, unlessMirrorIsLost(s, in, current)), diags
+		return withMirrorForStuckData(s, in, withoutLostMirror(s, in, current)), diags
 	}
-	// A later deployment that changed no instance has the old keys, too. Its text may need the later rules.
+	// A later deployment that changed no instance also has first-edition keys, but its text may need the current rules.
 	first, firstDiags := config.FirstEdition.Parse(parse, in.Source)
-	if first == nil || current != nil && reproduced(s, in, current, had) > reproduced(s, in, first, had) {
+	if first == nil || current != nil && countReproducedInstances(s, in, current, had) > countReproducedInstances(s, in, first, had) {
 		return current, diags
 	}
 	return first, firstDiags
 }
 
-// orDeployed returns a parser that also reads what an earlier release took without counting its steps.
-func orDeployed(parse config.Parser) config.Parser {
+// withDeployedModelFallback wraps parse, so that it also reads a deployed model that exceeds the evaluation limit, which earlier releases lacked.
+func withDeployedModelFallback(parse config.Parser) config.Parser {
 	return func(src state.Source) (*config.Model, config.Diagnostics) {
 		if m, diags := parse(src); m != nil {
 			return m, diags
@@ -57,11 +58,11 @@ func orDeployed(parse config.Parser) config.Parser {
 	}
 }
 
-// firstEditionInstances returns the newest instances that each service of an intent has had; a service may be waiting for
-// a node now. It returns nil if one of them is of a later edition.
+// firstEditionInstances returns the newest instances that each service of a deployment has had, even if the service is waiting for a node now. It
+// returns nil if any of them is of a later edition.
 func firstEditionInstances(s *state.State, in state.Intent) (had []state.InstanceSpec) {
 	keys, _ := s.Manifest(in.System, in.Last)
-	newest := map[string]uint64{} // generation, by service
+	newest := map[string]uint64{} // each service's newest generation with an instance
 	for n := in.Last; ; n-- {
 		for _, key := range keys {
 			r, kept := s.Specs.Get(key)
@@ -81,8 +82,8 @@ func firstEditionInstances(s *state.State, in state.Intent) (had []state.Instanc
 	}
 }
 
-// reproduced counts how many of these instances of the first edition a model gives if all nodes are up.
-func reproduced(s *state.State, in state.Intent, m *config.Model, instances []state.InstanceSpec) (count int) {
+// countReproducedInstances counts how many of the given first-edition instances result from composing the model m with all nodes up.
+func countReproducedInstances(s *state.State, in state.Intent, m *config.Model, instances []state.InstanceSpec) (count int) {
 	then := *s
 	then.Version = 1
 	for id, n := range s.Nodes.All() {
@@ -96,7 +97,7 @@ func reproduced(s *state.State, in state.Intent, m *config.Model, instances []st
 		return 0
 	}
 	values := func(r state.InstanceSpec) string {
-		r.DependsOn = nil // keys, which differ between editions
+		r.DependsOn = nil // these are instance keys, which differ between editions
 		return instanceID(r)
 	}
 	given := map[string]bool{}
@@ -111,30 +112,30 @@ func reproduced(s *state.State, in state.Intent, m *config.Model, instances []st
 	return count
 }
 
-// IsFirstEdition reports whether an instance was composed by the rules of the first edition.
-func IsFirstEdition(r state.InstanceSpec) bool { return r.Key == firstKey(r) }
+// IsFirstEdition reports whether an instance was composed by the rules of the first edition of the model language.
+func IsFirstEdition(r state.InstanceSpec) bool { return r.Key == firstEditionKey(r) }
 
-func (c *composer) firstEdition() bool { return c.in.Model.Edition == config.FirstEdition }
+func (c *composer) usesFirstEdition() bool { return c.in.Model.Edition == config.FirstEdition }
 
-// firstTypes are the types of the first edition.
-var firstTypes = []string{types.Process, types.SQLite, types.Fileset, types.PostgreSQL, types.MySQL, types.Git, types.Subversion, types.Redis}
+// firstEditionTypes are the service types that the first release supports.
+var firstEditionTypes = []string{types.Process, types.SQLite, types.Fileset, types.PostgreSQL, types.MySQL, types.Git, types.Subversion, types.Redis}
 
-// asFirstEdition completes an instance of the first edition. It refuses what the first release could not read from the log.
-func (c *composer) asFirstEdition(s *config.Service, r *state.InstanceSpec) {
-	r.Key, r.Copies, r.Guest = firstKey(*r), "", ""
+// convertToFirstEdition gives an instance its first-edition key. It rejects features that the first release could not read from the Raft log.
+func (c *composer) convertToFirstEdition(s *config.Service, r *state.InstanceSpec) {
+	r.Key, r.Copies, r.Guest = firstEditionKey(*r), "", ""
 	var known state.InstanceSpec
-	if json.Unmarshal(firstEncoding(*r), &known) != nil || instanceID(known) != instanceID(*r) || !slices.Contains(firstTypes, s.Type) {
+	if json.Unmarshal(firstEditionEncoding(*r), &known) != nil || instanceID(known) != instanceID(*r) || !slices.Contains(firstEditionTypes, s.Type) {
 		c.fail(s.Range, fmt.Sprintf("service %q uses a feature that not all nodes support yet", s.Name), upgradeHint)
 	}
 }
 
-func firstKey(r state.InstanceSpec) string {
-	sum := sha256.Sum256(firstEncoding(r))
+func firstEditionKey(r state.InstanceSpec) string {
+	sum := sha256.Sum256(firstEditionEncoding(r))
 	return state.InstanceKey(r.Node, hex.EncodeToString(sum[:12]))
 }
 
-// firstEncoding returns the bytes that the first release hashed for a key. Never change it.
-func firstEncoding(r state.InstanceSpec) []byte {
+// firstEditionEncoding returns the bytes that the first release hashed to get an instance key. Never change this encoding.
+func firstEditionEncoding(r state.InstanceSpec) []byte {
 	type health struct {
 		HTTP              string
 		TCP               bool
@@ -168,6 +169,6 @@ func firstEncoding(r state.InstanceSpec) []byte {
 	if h := p.Health; h != nil {
 		old.Health = &health{h.HTTP, h.TCP, h.Command, h.Port, h.Interval, h.Timeout}
 	}
-	b, _ := json.Marshal(instance{"", r.System, r.Service, r.Node, r.Container, old, r.DependsOn, nil, r.Exclusive, r.Managed, r.Needs}) // plain data always encode
+	b, _ := json.Marshal(instance{"", r.System, r.Service, r.Node, r.Container, old, r.DependsOn, nil, r.Exclusive, r.Managed, r.Needs}) // plain data always encodes
 	return b
 }

@@ -2,14 +2,13 @@ package plan
 
 import (
 	"fmt"
-	"slices"
 
 	"github.com/isonomia-mesh/isonomia/model/config"
+	"github.com/isonomia-mesh/isonomia/model/plan/internal/query"
 	"github.com/isonomia-mesh/isonomia/model/state"
-	"github.com/isonomia-mesh/isonomia/model/types"
 )
 
-// PublicPorts returns the ports of a manifest that the model leaves open to everybody, in the order of their keys.
+// PublicPorts returns the reservations of a manifest's ports that anybody can connect to, sorted by key.
 func PublicPorts(m Manifest) []state.Reservation {
 	public := map[string]state.Reservation{}
 	for _, r := range m.Instances {
@@ -19,16 +18,16 @@ func PublicPorts(m Manifest) []state.Reservation {
 			}
 		}
 	}
-	return SortedValues(public)
+	return query.SortedValues(public)
 }
 
-// ExposureWarnings names the ports that are public although nobody said so and they have users in the cluster, and the
-// closed ones that Prometheus cannot reach.
+// ExposureWarnings warns of ports that are public only by default although they have clients in the cluster, and of closed metrics ports that
+// Prometheus cannot reach.
 func ExposureWarnings(s *state.State, m *config.Model) (warnings []string) {
 	if s.Version < state.NetworkVersion {
 		return nil
 	}
-	used := usedInside(m)
+	used := usedWithinCluster(m)
 	var open, unscraped []string
 	for _, service := range m.Services {
 		for _, p := range service.Ports {
@@ -42,19 +41,19 @@ func ExposureWarnings(s *state.State, m *config.Model) (warnings []string) {
 		}
 	}
 	if len(open) > 0 {
-		warnings = append(warnings, fmt.Sprintf(`anybody can connect to %s, although perhaps only services in the cluster need to; set expose = "cluster" to block clients outside the cluster, or expose = "public" to confirm that the port is public`, shortList(open)))
+		warnings = append(warnings, fmt.Sprintf(`anybody can connect to %s, although perhaps only services in the cluster need to; set expose = "cluster" to block clients outside the cluster, or expose = "public" to confirm that the port is public`, query.ShortList(open)))
 	}
 	if len(unscraped) > 0 {
-		warnings = append(warnings, fmt.Sprintf("a Prometheus outside this system cannot scrape %s from another machine; add the system of that Prometheus to allow, or serve the metrics on a public port", shortList(unscraped)))
+		warnings = append(warnings, fmt.Sprintf("a Prometheus outside this system cannot scrape %s from another machine; add the system of that Prometheus to allow, or serve the metrics on a public port", query.ShortList(unscraped)))
 	}
 	return warnings
 }
 
-// usedInside returns the services that have dependents, and as SERVICE.PORT the ports behind an ingress.
-func usedInside(m *config.Model) map[string]bool {
+// usedWithinCluster returns the names of the services that other services use, and, as SERVICE.PORT, the ports behind an ingress.
+func usedWithinCluster(m *config.Model) map[string]bool {
 	used := map[string]bool{}
 	for _, service := range m.Services {
-		for _, name := range linked(service) {
+		for _, name := range query.LinkedServices(service) {
 			used[name] = true
 		}
 	}
@@ -64,52 +63,4 @@ func usedInside(m *config.Model) map[string]bool {
 		}
 	}
 	return used
-}
-
-// tellUnclosed returns a warning for each node that gets closed ports and cannot close them.
-func (p *Plan) tellUnclosed(s *state.State, wanted specs) (warnings []string) {
-	var changed []*state.InstanceSpec
-	for i := range p.Added {
-		changed = append(changed, &p.Added[i])
-	}
-	for _, w := range p.Rewires {
-		changed = append(changed, wanted[w.Instance])
-	}
-	byNode := map[string][]string{}
-	for _, r := range changed {
-		for port := range r.Spec.Ports {
-			for _, node := range OpenOn(s, *r, port) {
-				byNode[node] = append(byNode[node], r.Service+"."+port)
-			}
-		}
-	}
-	for _, node := range state.SortedKeys(byNode) {
-		slices.Sort(byNode[node])
-		what := "ports, because its agent lacks root or BPF"
-		if n, _ := s.NodeByName(node); n.Redirects() {
-			what = "the ports of systemd units"
-		}
-		warnings = append(warnings, fmt.Sprintf("node %s cannot close %s, so only a firewall can block outside access to %s", node, what, shortList(slices.Compact(byNode[node]))))
-	}
-	return warnings
-}
-
-// OpenOn returns the sorted names of the nodes that answer on a closed port of an instance, and cannot close it.
-func OpenOn(s *state.State, r state.InstanceSpec, port string) (nodes []string) {
-	if !r.Closes(port) {
-		return nil
-	}
-	if n := s.Nodes.At(r.Node); !n.Redirects() || r.Spec.Type == types.SystemdUnit {
-		nodes = append(nodes, n.Name)
-	}
-	if r.Spec.Scopes[port] != state.PortShared {
-		return nodes
-	}
-	for id, n := range s.Nodes.All() {
-		if id != r.Node && s.IsMember(id) && !n.Redirects() {
-			nodes = append(nodes, n.Name)
-		}
-	}
-	slices.Sort(nodes)
-	return nodes
 }

@@ -54,16 +54,6 @@ func (c *composer) wake(services []*config.Service) {
 	}
 }
 
-// halt records that an existing instance is stopped, or started again.
-func (p *Plan) halt(r state.InstanceSpec) {
-	p.Halts = append(p.Halts, state.Halt{Instance: r.Key, On: r.Halted != ""})
-	c := Change{Action: ActStart, Service: r.Service, Node: r.Node, Index: r.ShownIndex(), Reasons: []string{"the service was stopped, and starts again"}}
-	if r.Halted != "" {
-		c.Action, c.Reasons = ActStop, []string{"the service stays stopped until you start it"}
-	}
-	p.Changes = append(p.Changes, c)
-}
-
 // dependents returns the given services and all that depend on them, directly or not, in name order.
 func dependents(m *config.Model, services []string) []string {
 	out := slices.Clone(services)

@@ -3,82 +3,84 @@ package plan
 import (
 	"cmp"
 	"fmt"
+	"slices"
 	"time"
 
 	"github.com/isonomia-mesh/isonomia/model/config"
+	"github.com/isonomia-mesh/isonomia/model/plan/internal/query"
 	"github.com/isonomia-mesh/isonomia/model/state"
 	"github.com/isonomia-mesh/isonomia/model/types"
 )
 
 // Docker's defaults for a HEALTHCHECK.
 const (
-	imageInterval = 30 * time.Second
-	imageTimeout  = 30 * time.Second
-	imageRetries  = 3
+	defaultImageHealthInterval = 30 * time.Second
+	defaultImageHealthTimeout  = 30 * time.Second
+	defaultImageHealthRetries  = 3
 )
 
-// Bounds on what an image asks for.
+// Upper limits for the health check settings that an image asks for.
 const (
-	maxImageWait    = 24 * time.Hour
-	maxImageRetries = 1000
+	maxImageHealthWait    = 24 * time.Hour
+	maxImageHealthRetries = 1000
 )
 
-// UsesImageHealth reports whether the HEALTHCHECK of an instance's image counts, if there is one. It is in no spec: the
-// package defines it.
+// UsesImageHealth reports whether the HEALTHCHECK of an instance's image applies, if it has one. That check is stored in the package, not in the
+// spec.
 func UsesImageHealth(r *state.InstanceSpec) bool {
 	l := &r.Spec.Launch
 	return l.Image && !l.Supervision.NoImageHealth && !r.Job && !r.IsJob() && (r.Spec.Health == nil || r.Spec.Health.Inherits())
 }
 
-// ImageHealth returns the check of an image with the times that the model gives; nil if the image has none.
+// ImageHealth returns an image's health check, with the times that the model overrides. It returns nil if the image has no check.
 func ImageHealth(spec state.Spec, ofImage state.HealthSpec) *state.HealthSpec {
 	h := *cmp.Or(spec.Health, &state.HealthSpec{})
 	if h.Command = ofImage.Command; h.Command == nil {
 		return nil
 	}
-	bounded := func(d time.Duration) time.Duration { return min(max(d, 0), maxImageWait) }
-	h.Interval = cmp.Or(h.Interval, bounded(ofImage.Interval), imageInterval)
-	h.Timeout = cmp.Or(h.Timeout, bounded(ofImage.Timeout), min(imageTimeout, cmp.Or(spec.StartWait, types.StartDeadline)))
+	bounded := func(d time.Duration) time.Duration { return min(max(d, 0), maxImageHealthWait) }
+	h.Interval = cmp.Or(h.Interval, bounded(ofImage.Interval), defaultImageHealthInterval)
+	h.Timeout = cmp.Or(h.Timeout, bounded(ofImage.Timeout), min(defaultImageHealthTimeout, cmp.Or(spec.StartWait, types.StartDeadline)))
 	h.StartPeriod = cmp.Or(h.StartPeriod, bounded(ofImage.StartPeriod))
-	h.Retries = cmp.Or(h.Retries, min(max(ofImage.Retries, 0), maxImageRetries), imageRetries)
+	h.Retries = cmp.Or(h.Retries, min(max(ofImage.Retries, 0), maxImageHealthRetries), defaultImageHealthRetries)
 	return &h
 }
 
-// StartDeadline returns how long a start with the check h may take. The default grows to the time that Docker would allow.
+// StartDeadline returns how long a start with the health check h may take. The default is extended to the time that Docker would allow.
 func StartDeadline(spec state.Spec, h *state.HealthSpec) time.Duration {
 	if h == nil || spec.StartWait != types.StartDeadline {
 		return spec.StartWait
 	}
-	return max(spec.StartWait, min(h.StartPeriod+time.Duration(h.Retries)*h.Interval, maxImageWait))
+	return max(spec.StartWait, min(h.StartPeriod+time.Duration(h.Retries)*h.Interval, maxImageHealthWait))
 }
 
-// How long a container may work on its data before its check passes.
+// How long a container may set up or migrate its data before its health check must pass.
 const (
-	setupPatience     = 2 * time.Minute // in a system's first deploy, where a wrong check is likelier than a migration
-	migrationPatience = 30 * time.Minute
+	firstSetupTimeout    = 2 * time.Minute // in a system's first deployment, where a wrong health check is more likely than a migration
+	dataMigrationTimeout = 30 * time.Minute
 )
 
-// StartPatience is StartDeadline, but longer for a container that can change data. The retries of its check were written
-// for Docker, where they only label it. A migration that is killed may leave data that neither version can use.
+// StartPatience is like StartDeadline, but gives more time to a container that can change data. Its health check was written for Docker, which only
+// marks a container as unhealthy. Killing a migration may leave data that neither version can use.
 func StartPatience(s *state.State, r state.InstanceSpec, h *state.HealthSpec) time.Duration {
 	deadline := StartDeadline(r.Spec, h)
 	onlyLabels := r.Spec.Launch.Container.Enabled && h != nil && h.Retries > 0 && r.Spec.StartWait == types.StartDeadline
 	switch {
-	case !onlyLabels || !reachesData(s, r):
+	case !onlyLabels || !canChangePersistentData(s, r):
 		return deadline
 	case hasNeverRun(s, r.System):
-		return max(deadline, setupPatience)
+		return max(deadline, firstSetupTimeout)
 	}
-	return max(deadline, migrationPatience)
+	return max(deadline, dataMigrationTimeout)
 }
 
-// hasNeverRun also holds after the rollback of a first deploy.
+// hasNeverRun reports whether no deployment of a system has succeeded yet. Unlike HasNothingToGoBackTo, it is false after an undeploy.
 func hasNeverRun(s *state.State, system string) bool {
 	settled, ok := s.Intent(system, s.Systems.At(system).Settled)
-	return !ok || settled.Kind == state.KindAuto && len(settled.Source.Files) == 0
+	return query.HasNothingToGoBackTo(s, system) && (!ok || settled.Kind == state.KindAuto)
 }
 
-// checkSupervision refuses what nodes of an earlier release would ignore.
+// checkSupervision rejects restart, health check and database settings that nodes of an earlier release would ignore.
 func (c *composer) checkSupervision(s *config.Service, spec state.Spec) {
 	if spec.Launch.Database != "" && c.in.State.Version < state.EngineVersion {
 		c.fail(s.Range, fmt.Sprintf("service %q sets database, which not all nodes support yet", s.Name), upgradeHint)
@@ -89,4 +91,13 @@ func (c *composer) checkSupervision(s *config.Service, spec state.Spec) {
 	if version := c.in.State.Version; (isNew || spec.Launch.Supervision != state.Supervision{}) && version < state.SupervisionVersion || shapesRequest && version < state.VisitVersion {
 		c.fail(s.Range, fmt.Sprintf("service %q uses restart, notify_access or a health check setting that not all nodes support yet", s.Name), upgradeHint)
 	}
+}
+
+// canChangePersistentData reports whether the instance r can change persistent data, its own or that of a dependency.
+func canChangePersistentData(s *state.State, r state.InstanceSpec) bool {
+	hasData := func(r state.InstanceSpec) bool { return r.Managed || len(r.Spec.Launch.Writes()) > 0 }
+	return hasData(r) || len(query.StatesBehind(s, r)) > 0 || slices.ContainsFunc(r.DependsOn, func(on string) bool {
+		d, _ := s.Dependency(on)
+		return hasData(d.InstanceSpec) && !query.MountsReadOnly(r, d.InstanceSpec)
+	})
 }

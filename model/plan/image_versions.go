@@ -6,13 +6,12 @@ import (
 
 	"github.com/isonomia-mesh/isonomia/model/config"
 	"github.com/isonomia-mesh/isonomia/model/image"
+	"github.com/isonomia-mesh/isonomia/model/plan/internal/diff"
 	"github.com/isonomia-mesh/isonomia/model/state"
 )
 
-const packageChanged = "its package changed"
-
-// ImagesOf describes the container images of an intent, by the keys of its packages. For an intent that has no record of
-// them, the model still gives their names.
+// ImagesOf returns the container images of a deployment (intent), by package key. If the intent has no record of them, their names come from its
+// model.
 func ImagesOf(parse config.Parser, s *state.State, in state.Intent) map[string]state.ImageVersion {
 	if len(in.Source.Images) > 0 || len(in.Packages) == 0 {
 		return in.Source.Images
@@ -39,10 +38,10 @@ func ImagesOf(parse config.Parser, s *state.State, in state.Intent) map[string]s
 	return images
 }
 
-// CompleteImages returns the images of a new deployment, with what the system's intents already know about the same packages. A
-// client that keeps a deployed image does not ask its registry, and so does not learn its age.
+// CompleteImages returns the images of a new deployment, completed with what earlier deployments recorded about the same packages. A client that
+// keeps a deployed image does not ask the registry, and so does not know the image's age.
 func CompleteImages(s *state.State, system string, packages map[string]string, given map[string]state.ImageVersion) map[string]state.ImageVersion {
-	known := map[string]state.ImageVersion{} // by tree id
+	known := map[string]state.ImageVersion{} // by the tree id of the image's package
 	for _, in := range s.Intents.Prefix(system + "/") {
 		for _, key := range state.SortedKeys(in.Source.Images) {
 			known[in.Packages[key]] = in.Source.Images[key]
@@ -66,15 +65,15 @@ func CompleteImages(s *state.State, system string, packages map[string]string, g
 	return images
 }
 
-// NameImages makes the changes that lead from one intent to another say which image replaces which.
+// NameImages edits the changes between two deployments (intents), so that they name the old and the new container image.
 func NameImages(parse config.Parser, s *state.State, changes []Change, from, to state.Intent) {
-	if !slices.ContainsFunc(changes, func(c Change) bool { return slices.Contains(c.Reasons, packageChanged) }) {
+	if !slices.ContainsFunc(changes, func(c Change) bool { return slices.Contains(c.Reasons, diff.PackageChanged) }) {
 		return
 	}
 	before := ImagesOf(parse, s, from)
 	after := ImagesOf(parse, s, to)
 	for i, c := range changes {
-		at := slices.Index(c.Reasons, packageChanged)
+		at := slices.Index(c.Reasons, diff.PackageChanged)
 		key := config.PackageKey(c.Service, config.SystemOf(s.Nodes.At(c.Node).Attributes))
 		old, hadImage := before[key]
 		next, hasImage := after[key]

@@ -4,6 +4,7 @@ import (
 	"slices"
 
 	"github.com/isonomia-mesh/isonomia/model/config"
+	"github.com/isonomia-mesh/isonomia/model/plan/internal/diff"
 	"github.com/isonomia-mesh/isonomia/model/state"
 	"github.com/isonomia-mesh/isonomia/model/types"
 )
@@ -28,7 +29,7 @@ func (in Compose) Deployment() (Manifest, config.Diagnostics) {
 			jobs = append(jobs, s.Name)
 		}
 	}
-	if diags.HasErrors() || len(jobs) == 0 || Diff(in.State, in.System, m).keepsServices() {
+	if diags.HasErrors() || len(jobs) == 0 || diff.Diff(in.State, in.System, m).KeepsServices() {
 		return m, diags
 	}
 	if in.Restart != nil {
@@ -79,7 +80,7 @@ func (c *composer) nodeForOrphan(s *config.Service, old state.Instance, placed [
 		return old.Node
 	}
 	for _, id := range placed {
-		if c.current(s.Name, id) == nil && !slices.Contains(c.where[s.Name], id) {
+		if c.currentInstance(s.Name, id) == nil && !slices.Contains(c.where[s.Name], id) {
 			return id
 		}
 	}

@@ -7,27 +7,22 @@ import (
 	"github.com/isonomia-mesh/isonomia/model/state"
 )
 
-// needsCurrentKeeper reports whether a service asks for something that an old keeper would ignore or refuse.
+// needsCurrentKeeper reports whether a service uses a feature that an old keeper (process supervisor) would ignore or reject.
 func needsCurrentKeeper(s *config.Service) bool {
 	if s.Run == nil {
 		return false
 	}
 	l := s.Run.Launch
-	l.Templates, l.Path = "", "" // the agent's work
+	l.Templates, l.Path = "", "" // the agent handles these, not the keeper
 	if l.Tmp == state.TmpShared {
 		l.Tmp = ""
 	}
 	return l != state.Launch{} || s.PerNode != 0 && len(s.Ports) > 0 || s.OnDemand != nil && (len(s.Ports) > 0 || s.OnDemand.MaxMemory > 0)
 }
 
-// oldKeeper is the reason that plans give for what a node's keeper cannot do.
-func oldKeeper(node string) string {
-	return "the node's keeper process is too old (isonomia upgrade-keeper " + node + ")"
-}
-
-// bindsItself reports whether r must listen on its addresses itself, because its node's keeper cannot hold them. After
-// the keeper is replaced, that is no reason to restart it unasked.
-func (c *composer) bindsItself(r state.InstanceSpec) bool {
+// mustBindOwnPorts reports whether r's program must bind its ports itself, because its node's keeper (process supervisor) is too old to hold them.
+// After the keeper is upgraded, an automatic adaptation keeps it that way, to avoid a restart.
+func (c *composer) mustBindOwnPorts(r state.InstanceSpec) bool {
 	if c.in.State.Nodes.At(r.Node).HasOldKeeper() {
 		return true
 	}

@@ -7,6 +7,7 @@ import (
 	"strings"
 
 	"github.com/isonomia-mesh/isonomia/model/config"
+	"github.com/isonomia-mesh/isonomia/model/plan/internal/query"
 	"github.com/isonomia-mesh/isonomia/model/state"
 	"github.com/isonomia-mesh/isonomia/model/types"
 )
@@ -26,15 +27,15 @@ func lacking(c *composer, typ string) map[string]string {
 	if known, ok := c.lacking[typ]; ok {
 		return known
 	}
-	served := slices.ContainsFunc(c.nodes, func(id string) bool { return announces(c.in.State.Nodes.At(id), state.AttrServers, typ) })
+	served := slices.ContainsFunc(c.nodes, func(id string) bool { return query.NodeAnnounces(c.in.State.Nodes.At(id), state.AttrServers, typ) })
 	out := map[string]string{}
 	for _, id := range c.nodes {
 		n := c.in.State.Nodes.At(id)
 		switch {
 		case slices.ContainsFunc(slices.Collect(maps.Keys(c.info[id].Containers[typ])), isPlace):
-		case n.Attributes[state.AttrModules] != "" && !announces(n, state.AttrModules, typ):
+		case n.Attributes[state.AttrModules] != "" && !query.NodeAnnounces(n, state.AttrModules, typ):
 			out[id] = fmt.Sprintf("the node does not have the programs that type %q needs", typ)
-		case served && !announces(n, state.AttrServers, typ):
+		case served && !query.NodeAnnounces(n, state.AttrServers, typ):
 			out[id] = fmt.Sprintf("the node has no server for type %q", typ)
 		}
 	}
@@ -42,13 +43,8 @@ func lacking(c *composer, typ string) map[string]string {
 	return out
 }
 
-// announces reports whether an attribute that is a list has a value.
-func announces(n state.Node, attribute, value string) bool {
-	return slices.Contains(strings.Split(n.Attributes[attribute], ","), value)
-}
-
 // needsModule reports whether nodes differ in whether they can run a service of the type. A service in a container goes where the provider is.
-// For a server of type postgresql, see cannotBePrimary.
+// For a server of type postgresql, see primaryObstacle.
 func needsModule(s *config.Service) bool {
 	return !types.Runs(s.Type) && s.Type != types.SystemdUnit && s.Container == "" && !s.Replicates()
 }

@@ -5,14 +5,15 @@ import (
 	"time"
 
 	"github.com/isonomia-mesh/isonomia/model/config"
+	"github.com/isonomia-mesh/isonomia/model/plan/internal/snapshots"
 	"github.com/isonomia-mesh/isonomia/model/state"
 )
 
-// exclusiveTerm is the term for a service without state whose model says exclusive = true. It outlasts an election on
-// a slow network, and leaves some seconds for the stop.
-const exclusiveTerm = 10 * time.Second
+// statelessLeaseTerm is the lease term of an exclusive service without data. It outlasts a leader election on a slow network, and leaves some seconds
+// to stop the service.
+const statelessLeaseTerm = 10 * time.Second
 
-// LeaseChanges returns the policies of a system's leases that differ from State, by key.
+// LeaseChanges returns the lease policies of a system's exclusive services that differ from those in State, by lease key.
 func LeaseChanges(parse config.Parser, s *state.State, in state.Intent) map[string]state.LeasePolicy {
 	changes, known := leasePolicies(parse, s, in)
 	if !known {
@@ -26,13 +27,13 @@ func LeaseChanges(parse config.Parser, s *state.State, in state.Intent) map[stri
 			delete(changes, key)
 		}
 	}
-	for _, key := range leasesOfConversions(s, in.System) {
+	for _, key := range leasesOfPendingConversions(s, in.System) {
 		delete(changes, key)
 	}
 	return changes
 }
 
-// leasePolicies returns the policies for the exclusive services of the newest generation, if its model can be read.
+// leasePolicies returns the lease policies for the exclusive services of the newest generation. known is false if the model cannot be read.
 func leasePolicies(parse config.Parser, s *state.State, in state.Intent) (_ map[string]state.LeasePolicy, known bool) {
 	policies := map[string]state.LeasePolicy{}
 	for r := range s.SystemRefs(in.System) {
@@ -47,7 +48,7 @@ func leasePolicies(parse config.Parser, s *state.State, in state.Intent) (_ map[
 	if diags.HasErrors() {
 		return nil, false
 	}
-	c := composeParsed(allHealthy(s), in, m).composer()
+	c := composeParsed(withAllNodesHealthy(s), in, m).composer()
 	c.recall()
 	c.bind()
 	for _, service := range c.services {
@@ -64,8 +65,8 @@ func leasePolicies(parse config.Parser, s *state.State, in state.Intent) (_ map[
 	return policies, true
 }
 
-// allHealthy returns s as if every member took new instances. A lease should not change whenever another node fails.
-func allHealthy(s *state.State) *state.State {
+// withAllNodesHealthy returns s as if every member were up and took new instances, so that a lease does not change whenever another node fails.
+func withAllNodesHealthy(s *state.State) *state.State {
 	healthy := *s
 	for id, n := range s.Nodes.All() {
 		if !n.Left && !n.Removed {
@@ -76,8 +77,8 @@ func allHealthy(s *state.State) *state.State {
 	return &healthy
 }
 
-// leaseTerm returns how long another node waits before it takes over a service. Its group moves only as a whole, so
-// the longest wait of the group's states counts.
+// leaseTerm returns how long another node must wait before it takes over a service. The service's group moves only as a whole, so the longest wait of
+// the group's data counts.
 func (c *composer) leaseTerm(s *config.Service, group []*config.Service) (term time.Duration) {
 	replicated := false
 	for _, m := range group {
@@ -85,7 +86,7 @@ func (c *composer) leaseTerm(s *config.Service, group []*config.Service) (term t
 			continue
 		}
 		policy := c.in.State.Policy(c.in.System, m.Name)
-		wait, ever := takeOverAfter(policy)
+		wait, ever := snapshots.TakeOverDelay(policy)
 		if policy.FailsOver() {
 			replicated, wait = true, promoteAfter(policy)
 			ever = len(c.in.State.Replication.At(state.CustodyKey(c.in.System, m.Name, m.Type)).Nodes(state.CatchingUp, state.Sync)) > 0
@@ -98,9 +99,9 @@ func (c *composer) leaseTerm(s *config.Service, group []*config.Service) (term t
 	written := slices.ContainsFunc(group, func(m *config.Service) bool { return m.Exclusive != nil && *m.Exclusive })
 	switch {
 	case term == 0:
-		return exclusiveTerm
+		return statelessLeaseTerm
 	case written && term == state.Unlimited:
-		return DefaultTakeOver // a person's take-over waits that long
+		return DefaultTakeOver // a manual take-over waits this long
 	case !written && !replicated && term != state.Unlimited && len(c.candidates(s)) < 2:
 		return state.Unlimited
 	}

@@ -4,71 +4,72 @@ import (
 	"fmt"
 
 	"github.com/isonomia-mesh/isonomia/model/config"
+	"github.com/isonomia-mesh/isonomia/model/plan/internal/query"
 	"github.com/isonomia-mesh/isonomia/model/state"
 	"github.com/isonomia-mesh/isonomia/model/types"
 )
 
-// A plan refuses what the log, a keeper or the kernel could never take.
+// A plan rejects instances that exceed the limits of the Raft log, the keeper (process supervisor) or the kernel.
 const (
-	maxWord      = 128<<10 - 1 // bytes of an argument or of NAME=VALUE: Linux's MAX_ARG_STRLEN, less the zero
-	maxWords     = 100_000     // of a command: the log bounds its arrays
-	maxInstance  = 1000 << 10  // bytes as JSON: a log entry and a request to the keeper have 1 MiB, with some additions
-	maxManifest  = 256 << 20   // bytes of all instances as JSON: every node has them in memory
-	maxProcesses = 16384       // that a keeper holds
-	maxResources = 1000        // different ones: placement has a number for each service and each resource
-	maxProblems  = 100         // that are reported at once
+	maxArgumentBytes    = 128<<10 - 1 // bytes of one argument or NAME=VALUE: Linux's MAX_ARG_STRLEN without the final zero byte
+	maxCommandArguments = 100_000     // the Raft log limits the length of arrays
+	maxInstanceBytes    = 1000 << 10  // as JSON; a log entry and a request to the keeper are limited to 1 MiB, including overhead
+	maxManifestBytes    = 256 << 20   // all instances as JSON; every node keeps them in memory
+	maxProcessesPerNode = 16384       // the most processes that one keeper supervises
+	maxResourceKinds    = 1000        // distinct resource names; placement stores a number for each service and each resource
+	maxReportedProblems = 100         // the most errors that one composition reports
 )
 
-const largeHint = "Put large data into a file in a package, and pass the path of that file to the program."
+const largeDataHint = "Put large data into a file in a package, and pass the path of that file to the program."
 
-// usage is what the instances of a composition take so far.
-type usage struct {
+// limitUsage counts how much of each limit the instances composed so far have used.
+type limitUsage struct {
 	steps     config.Budget
 	bytes     int
-	processes map[string]int // by node id
+	processes map[string]int // number of processes, by node id
 }
 
-// hopeless reports whether the composition has failed so badly that further work is wasted.
-func (c *composer) hopeless() bool {
-	return len(c.diags) > maxProblems || c.used.bytes > maxManifest || c.used.steps.Err() != nil
+// shouldAbort reports whether the composition has exceeded a limit, or has so many errors that continuing is pointless.
+func (c *composer) shouldAbort() bool {
+	return len(c.diags) > maxReportedProblems || c.used.bytes > maxManifestBytes || c.used.steps.Err() != nil
 }
 
-// problems returns the diagnostics, at most maxProblems and a note.
-func (c *composer) problems() config.Diagnostics {
-	if err := c.used.steps.Err(); err != nil { // other problems may only follow from it
+// diagnosticsToReport returns at most maxReportedProblems diagnostics, followed by a note if there are more.
+func (c *composer) diagnosticsToReport() config.Diagnostics {
+	if err := c.used.steps.Err(); err != nil { // The other errors may only be consequences of the exceeded evaluation limit.
 		return config.Diagnostics{config.Problem(config.NoRange, err.Error(), "Simplify the expressions that are evaluated for each instance, or split the model into several systems.")}
 	}
-	if len(c.diags) <= maxProblems {
+	if len(c.diags) <= maxReportedProblems {
 		return c.diags
 	}
-	return append(c.diags[:maxProblems], config.Problem(config.NoRange, "there are more problems, which are not shown", "Correct the problems above first, because they may be the cause of the others."))
+	return append(c.diags[:maxReportedProblems], config.Problem(config.NoRange, "there are more problems, which are not shown", "Correct the problems above first, because they may be the cause of the others."))
 }
 
-// checkLimits refuses an instance that could never be stored or started. An adaptation is not refused: that would keep
-// all other services from failing over.
+// checkLimits rejects an instance that could never be stored or started. An automatic adaptation is not checked, because its rejection would keep all
+// other services from failing over.
 func (c *composer) checkLimits(s *config.Service, r state.InstanceSpec) {
 	if c.in.Adapt {
 		return
 	}
-	size := encodedSize(r)
-	if problem := unstartable(r); problem != "" {
-		c.fail(s.Range, fmt.Sprintf("service %q cannot be started: %s", s.Name, problem), largeHint)
-	} else if size > maxInstance {
-		c.fail(s.Range, fmt.Sprintf("the configuration of service %q takes %d bytes as JSON; the limit is %d", s.Name, size, maxInstance), largeHint)
+	size := query.EncodedSize(r)
+	if problem := kernelLimitViolation(r); problem != "" {
+		c.fail(s.Range, fmt.Sprintf("service %q cannot be started: %s", s.Name, problem), largeDataHint)
+	} else if size > maxInstanceBytes {
+		c.fail(s.Range, fmt.Sprintf("the configuration of service %q takes %d bytes as JSON; the limit is %d", s.Name, size, maxInstanceBytes), largeDataHint)
 	}
-	if c.used.bytes += size; c.used.bytes > maxManifest {
-		c.fail(s.Range, fmt.Sprintf("the configuration of all instances together takes more than %d MiB", maxManifest>>20), largeHint)
+	if c.used.bytes += size; c.used.bytes > maxManifestBytes {
+		c.fail(s.Range, fmt.Sprintf("the configuration of all instances together takes more than %d MiB", maxManifestBytes>>20), largeDataHint)
 	}
 	if s.Type != types.Process || r.OnDemand != nil {
 		return
 	}
-	if c.used.processes[r.Node]++; c.used.processes[r.Node] == maxProcesses+1 {
-		c.fail(s.Range, fmt.Sprintf("node %s would run more than %d processes", c.in.State.NodeName(r.Node), maxProcesses), "Spread the services over more nodes.")
+	if c.used.processes[r.Node]++; c.used.processes[r.Node] == maxProcessesPerNode+1 {
+		c.fail(s.Range, fmt.Sprintf("node %s would run more than %d processes", c.in.State.NodeName(r.Node), maxProcessesPerNode), "Spread the services over more nodes.")
 	}
 }
 
-// unstartable returns why the kernel would refuse one of the instance's commands, or "".
-func unstartable(r state.InstanceSpec) string {
+// kernelLimitViolation returns why the kernel would refuse to run one of the instance's commands, or "".
+func kernelLimitViolation(r state.InstanceSpec) string {
 	commands, env := [][]string{r.Spec.Command}, r.Spec.Env
 	if h := r.Spec.Health; h != nil {
 		commands = append(commands, h.Command)
@@ -77,12 +78,12 @@ func unstartable(r state.InstanceSpec) string {
 		commands = append(commands, u.Lock, u.Unlock)
 	}
 	for _, command := range commands {
-		if len(command) > maxWords {
-			return fmt.Sprintf("a command has %d arguments; the limit is %d", len(command), maxWords)
+		if len(command) > maxCommandArguments {
+			return fmt.Sprintf("a command has %d arguments; the limit is %d", len(command), maxCommandArguments)
 		}
 		for i, word := range command {
-			if len(word) > maxWord {
-				return fmt.Sprintf("argument %d of %.40q has %d bytes; Linux accepts at most %d", i, command[0], len(word), maxWord)
+			if len(word) > maxArgumentBytes {
+				return fmt.Sprintf("argument %d of %.40q has %d bytes; Linux accepts at most %d", i, command[0], len(word), maxArgumentBytes)
 			}
 		}
 	}
@@ -90,8 +91,8 @@ func unstartable(r state.InstanceSpec) string {
 		env = r.Spec.Settings
 	}
 	for _, name := range state.SortedKeys(env) {
-		if size := len(name) + len("=") + len(env[name]); size > maxWord {
-			return fmt.Sprintf("the environment variable %.40q has %d bytes including its name; Linux accepts at most %d", name, size, maxWord)
+		if size := len(name) + len("=") + len(env[name]); size > maxArgumentBytes {
+			return fmt.Sprintf("the environment variable %.40q has %d bytes including its name; Linux accepts at most %d", name, size, maxArgumentBytes)
 		}
 	}
 	return ""

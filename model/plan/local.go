@@ -9,6 +9,7 @@ import (
 	"github.com/hashicorp/hcl/v2"
 
 	"github.com/isonomia-mesh/isonomia/model/config"
+	"github.com/isonomia-mesh/isonomia/model/plan/internal/query"
 	"github.com/isonomia-mesh/isonomia/model/state"
 	"github.com/isonomia-mesh/isonomia/model/types"
 )
@@ -26,7 +27,7 @@ type group struct {
 type localUse struct {
 	service, target *config.Service
 	alias, output   string
-	closed          bool // it reads no local output, but the address of a closed port: see closedUses
+	closed          bool // it reads no local output, but the address of a closed port: see closedPortDependencies
 	reads           bool // it mounts a volume, and cannot change it
 	path            bool // both mount one path of the node
 	network         bool // it runs in the network namespace of the target
@@ -84,7 +85,7 @@ func localUses(named map[string]*config.Service, s *config.Service) []localUse {
 		some = some || target(alias) != nil && len(types.Of(target(alias).Type).Outputs) > 0
 	}
 	if !some {
-		return append(out, closedUses(named, s)...)
+		return append(out, closedPortDependencies(named, s)...)
 	}
 	for _, e := range s.Expressions() {
 		for _, t := range e.Variables() {
@@ -94,7 +95,7 @@ func localUses(named map[string]*config.Service, s *config.Service) []localUse {
 			}
 		}
 	}
-	out = append(out, closedUses(named, s)...)
+	out = append(out, closedPortDependencies(named, s)...)
 	slices.SortStableFunc(out, func(a, b localUse) int { return strings.Compare(a.target.Name, b.target.Name) })
 	return slices.CompactFunc(out, func(a, b localUse) bool { return a.target == b.target })
 }
@@ -110,7 +111,7 @@ func (c *composer) bind() {
 			c.join(u)
 		}
 	}
-	c.holdByPaths()
+	c.tieServicesToHostPaths()
 	if len(c.bound) == 0 {
 		return
 	}
@@ -182,8 +183,8 @@ func (in Compose) heaviest(services []*config.Service) []*config.Service {
 // leavesContainer refuses a change of container that would leave a service's data behind. The caller has found such data.
 // It returns a summary ("" if none) and a hint.
 func (in Compose) leavesContainer(s *config.Service) (summary, hint string) {
-	if in.carrier(s) != "" || in.State.Custody.At(in.component(s)).Carrier != "" {
-		return in.strandsData(s)
+	if in.carrierOf(s) != "" || in.State.Custody.At(in.custodyKeyOf(s)).Carrier != "" {
+		return in.checkMoveBetweenCarriers(s)
 	}
 	where := func(host string) string {
 		if host == "" {
@@ -204,7 +205,7 @@ func (in Compose) leavesContainer(s *config.Service) (summary, hint string) {
 func (c *composer) apart(g *group) {
 	u := g.uses[0]
 	for _, x := range g.uses {
-		if len(both(c.fitting(x.service), c.fitting(x.target))) == 0 {
+		if len(query.Intersect(c.fitting(x.service), c.fitting(x.target))) == 0 {
 			u = x
 			break
 		}
@@ -278,9 +279,4 @@ func (c *composer) checkUse(u localUse) {
 func needsData(typ, name string) bool {
 	o, ok := types.Of(typ).Output(name)
 	return ok && o.Below != ""
-}
-
-// both returns the ids of a that are in b, in a's order.
-func both(a, b []string) []string {
-	return slices.DeleteFunc(slices.Clone(a), func(id string) bool { return !slices.Contains(b, id) })
 }

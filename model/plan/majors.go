@@ -8,38 +8,30 @@ import (
 	"strings"
 
 	"github.com/isonomia-mesh/isonomia/model/config"
+	"github.com/isonomia-mesh/isonomia/model/plan/internal/query"
 	"github.com/isonomia-mesh/isonomia/model/state"
 	"github.com/isonomia-mesh/isonomia/model/types"
 )
 
-// majors has the major version of a server's data, and the one that it is to run. 0 means none or unknown.
-type majors struct{ data, wanted int }
+// majorVersions has the major version of a database server's data, and the version that the server should run. 0 means none or unknown.
+type majorVersions struct{ data, wanted int }
 
-func majorOf(r state.InstanceSpec) int {
-	typ := types.Of(r.Spec.Type)
-	if !typ.HasMajor() {
-		return 0
-	}
-	v, _ := strconv.Atoi(typ.Major.In(r.Spec.Settings))
-	return v
-}
-
-// chooseVersions decides the major version of each server. A raised one begins a timeline, as a new schema does.
-func (c *composer) chooseVersions() {
-	c.versions = map[string]majors{}
+// chooseServerVersions decides the major version of each database server. An upgrade begins a new data timeline, as a new schema does.
+func (c *composer) chooseServerVersions() {
+	c.versions = map[string]majorVersions{}
 	for _, s := range c.services {
 		if !types.Of(s.Type).HasMajor() {
 			continue
 		}
-		v := majors{data: c.in.dataVersion(s)}
+		v := majorVersions{data: c.in.dataMajorVersion(s)}
 		switch v.wanted = max(s.Version, v.data); {
-		case s.Version == 0 && slices.ContainsFunc(c.nodes, func(id string) bool { return c.namesPrograms(s, id) }):
-			v.wanted = majorOf(newestOf(c.in.State, c.in.component(s)))
+		case s.Version == 0 && slices.ContainsFunc(c.nodes, func(id string) bool { return c.hasCustomServerPrograms(s, id) }):
+			v.wanted = query.MajorVersion(query.NewestInstance(c.in.State, c.in.custodyKeyOf(s)))
 		case v.wanted == 0:
-			v.wanted = cmp.Or(majorOf(newestOf(c.in.State, c.in.component(s))), c.newestCommonVersion(s))
+			v.wanted = cmp.Or(query.MajorVersion(query.NewestInstance(c.in.State, c.in.custodyKeyOf(s))), c.newestCommonVersion(s))
 		case s.Version == 0 || v.data == 0 || s.Version == v.data:
 		case s.Version > v.data:
-			c.upgrade(s, v)
+			c.planMajorUpgrade(s, v)
 		case c.in.Adapt:
 			c.warn("%s stays at PostgreSQL %d, the version of its data; isonomia rollback --with-state restores the data of version %d", s.Name, v.data, s.Version)
 		default:
@@ -50,29 +42,18 @@ func (c *composer) chooseVersions() {
 	}
 }
 
-func (c *composer) upgrade(s *config.Service, v majors) {
+func (c *composer) planMajorUpgrade(s *config.Service, v majorVersions) {
 	c.warn("%s is upgraded from PostgreSQL %d to %d: its clients are stopped until all data has been dumped and loaded again", s.Name, v.data, v.wanted)
-	held := c.in.State.Custody.At(c.in.component(s))
+	held := c.in.State.Custody.At(c.in.custodyKeyOf(s))
 	if !held.TakingOver() && !slices.ContainsFunc(c.in.Returns, func(r state.Return) bool { return r.Service == s.Name }) {
 		c.in.Returns = append(slices.Clip(c.in.Returns), state.Return{Service: s.Name, Container: s.Type, Stays: true,
 			Timeline: state.SchemaTimeline(c.in.State.Systems.At(c.in.System).Generation + 1)})
 	}
 }
 
-// newestOf returns the instance of a component in the newest generation, or the zero value.
-func newestOf(s *state.State, component string) state.InstanceSpec {
-	system, service, container := state.SplitCustodyKey(component)
-	for _, r := range s.ServiceInstances(system, service) {
-		if !r.Obsolete && r.Container == container {
-			return r.InstanceSpec
-		}
-	}
-	return state.InstanceSpec{}
-}
-
-// dataVersion returns the major version that a server's data have, or are about to get. A timeline has only one.
-func (in Compose) dataVersion(s *config.Service) int {
-	key, timeline := in.component(s), in.timeline(s.Name, s.Type)
+// dataMajorVersion returns the major version of a server's data, after any planned restore. All data on one timeline has the same version.
+func (in Compose) dataMajorVersion(s *config.Service) int {
+	key, timeline := in.custodyKeyOf(s), in.timeline(s.Name, s.Type)
 	held, exists := in.State.Custody.Get(key)
 	for _, r := range in.Returns {
 		if r.Service == s.Name {
@@ -83,11 +64,11 @@ func (in Compose) dataVersion(s *config.Service) int {
 		return 0
 	}
 	tells := func(r state.InstanceSpec) bool {
-		return r.Service == s.Name && r.Spec.Timeline == timeline && majorOf(r) != 0
+		return r.Service == s.Name && r.Spec.Timeline == timeline && query.MajorVersion(r) != 0
 	}
-	now := newestOf(in.State, key)
+	now := query.NewestInstance(in.State, key)
 	if tells(now) {
-		return majorOf(now)
+		return query.MajorVersion(now)
 	}
 	if snap, loads := in.State.SnapshotByID(key, cmp.Or(held.Wanted, held.Snapshot)); loads {
 		if snap.Server != "" {
@@ -97,17 +78,18 @@ func (in Compose) dataVersion(s *config.Service) int {
 	}
 	for g, kept := in.State.Generation(in.System, in.State.Systems.At(in.System).Generation); kept; g, kept = in.State.Generation(in.System, g.Number-1) {
 		if i := slices.IndexFunc(g.Gone, func(k string) bool { return tells(in.State.Specs.At(k)) }); i >= 0 {
-			return majorOf(in.State.Specs.At(g.Gone[i]))
+			return query.MajorVersion(in.State.Specs.At(g.Gone[i]))
 		}
 	}
 	snap, _ := in.State.NewestOwn(key, func(x state.Snapshot) bool { return x.Timeline == timeline })
-	return cmp.Or(types.MajorVersion(snap.Server), majorOf(now))
+	return cmp.Or(types.MajorVersion(snap.Server), query.MajorVersion(now))
 }
 
-// newestCommonVersion returns the newest version that enough nodes have for a new server and its replicas, or else the most.
+// newestCommonVersion returns the newest PostgreSQL version that enough nodes have for a new server and its replicas, or else the version that the
+// most nodes have.
 func (c *composer) newestCommonVersion(s *config.Service) (best int) {
 	nodes, forPrimary := map[int]int{}, map[int]bool{}
-	excluded, pins := c.exclusions(s), c.pinnedNodes(s)
+	excluded, pins := c.nodeExclusions(s), c.pinnedNodes(s)
 	for _, id := range c.nodes {
 		if n := c.in.State.Nodes.At(id); n.Takes() && excluded[id] == "" {
 			for _, x := range types.Installations(n.Attributes) {
@@ -124,13 +106,13 @@ func (c *composer) newestCommonVersion(s *config.Service) (best int) {
 	return best
 }
 
-// namesPrograms reports whether the model says where a server's programs are on a node. The node announces nothing of those.
-func (c *composer) namesPrograms(s *config.Service, id string) bool {
+// hasCustomServerPrograms reports whether a server's programs come from an image or from a path in the model. Nodes report no versions for those.
+func (c *composer) hasCustomServerPrograms(s *config.Service, id string) bool {
 	name := types.PostgreSQLPrograms.String()
 	return s.IsImageServer() || s.Settings[name] != nil || c.info[id].Containers[s.Type][name].Text != ""
 }
 
-func installation(n state.Node, major int) (types.Installation, bool) {
+func findPostgresInstallation(n state.Node, major int) (types.Installation, bool) {
 	for _, x := range types.Installations(n.Attributes) {
 		if x.Major == major {
 			return x, true
@@ -139,36 +121,37 @@ func installation(n state.Node, major int) (types.Installation, bool) {
 	return types.Installation{}, false
 }
 
-// cannotBePrimary returns why a node's programs do not suit a server; "" if they do. No adaptation takes it off its node for that.
-func (c *composer) cannotBePrimary(s *config.Service, id string) string {
+// primaryObstacle returns why a node's installed programs cannot run a server's primary, or "". An automatic adaptation never moves a server off its
+// node for this reason.
+func (c *composer) primaryObstacle(s *config.Service, id string) string {
 	v, isServer := c.versions[s.Name]
 	if !isServer || c.in.Adapt && c.in.isThere(s, id) {
 		return ""
 	}
 	source := ""
-	if c.in.State.Custody.Has(c.in.component(s)) {
-		source = cmp.Or(c.in.home(s), newestOf(c.in.State, c.in.component(s)).Node)
+	if c.in.State.Custody.Has(c.in.custodyKeyOf(s)) {
+		source = cmp.Or(c.in.home(s), query.NewestInstance(c.in.State, c.in.custodyKeyOf(s)).Node)
 	}
-	return c.cannotRead(s, v, source, id)
+	return c.dataIncompatibility(s, v, source, id)
 }
 
-func differsInArchitecture(n, source state.Node) string {
-	if has, needed := n.Attributes[state.AttrArch], source.Attributes[state.AttrArch]; differ(has, needed) {
+func architectureMismatch(n, source state.Node) string {
+	if has, needed := n.Attributes[state.AttrArch], source.Attributes[state.AttrArch]; areKnownAndDifferent(has, needed) {
 		return fmt.Sprintf("the node has the CPU architecture %s, but the data was written on %s", has, needed)
 	}
 	return ""
 }
 
-// cannotRead returns why a node cannot work on the files that a server writes on the node source; "" if it can.
-func (c *composer) cannotRead(s *config.Service, v majors, source, id string) string {
+// dataIncompatibility returns why the node id cannot use the files that a server writes on the node source, or "" if it can.
+func (c *composer) dataIncompatibility(s *config.Service, v majorVersions, source, id string) string {
 	from, n := c.in.State.Nodes.At(source), c.in.State.Nodes.At(id)
 	if s.IsMirror() {
-		return c.cannotPair(s, source, id)
+		return c.mirrorPairObstacle(s, source, id)
 	}
-	if why := differsInArchitecture(n, from); why != "" {
+	if why := architectureMismatch(n, from); why != "" {
 		return why
 	}
-	if c.namesPrograms(s, id) {
+	if c.hasCustomServerPrograms(s, id) {
 		return ""
 	}
 	var all []string
@@ -176,9 +159,9 @@ func (c *composer) cannotRead(s *config.Service, v majors, source, id string) st
 		all = append(all, strconv.Itoa(x.Major))
 	}
 	has := "the node has PostgreSQL " + strings.Join(all, " and ")
-	own, runs := installation(n, v.wanted)
-	_, reads := installation(n, v.data)
-	theirs, _ := installation(from, v.wanted)
+	own, runs := findPostgresInstallation(n, v.wanted)
+	_, reads := findPostgresInstallation(n, v.data)
+	theirs, _ := findPostgresInstallation(from, v.wanted)
 	install := ""
 	if v.wanted != 0 {
 		install = fmt.Sprintf(": install PostgreSQL %d there", v.wanted)
@@ -196,28 +179,17 @@ func (c *composer) cannotRead(s *config.Service, v majors, source, id string) st
 	case v.data != 0 && (!runs || !reads):
 		return fmt.Sprintf("%s, but the upgrade needs both versions %d and %d", has, v.data, v.wanted)
 	default:
-		return c.sortsOtherwise(s, source, id, own, theirs)
+		return c.collationMismatch(s, source, id, own, theirs)
 	}
 	return ""
 }
 
-// differ reports whether two facts of nodes are known, and are not the same.
-func differ(a, b string) bool { return a != b && a != "" && b != "" }
+// areKnownAndDifferent reports whether two attribute values are both set, and differ.
+func areKnownAndDifferent(a, b string) bool { return a != b && a != "" && b != "" }
 
-// missingExtensions returns the extensions that the node source has and another lacks. Whether the data use them is not known here.
+// missingExtensions returns the PostgreSQL extensions that the node source has and the node id lacks, whether or not the data uses them.
 func missingExtensions(s *state.State, major int, source, id string) []string {
-	theirs, _ := installation(s.Nodes.At(source), major)
-	own, _ := installation(s.Nodes.At(id), major)
+	theirs, _ := findPostgresInstallation(s.Nodes.At(source), major)
+	own, _ := findPostgresInstallation(s.Nodes.At(id), major)
 	return slices.DeleteFunc(theirs.Extensions, func(name string) bool { return slices.Contains(own.Extensions, name) })
-}
-
-// upgradedSince returns the components of the servers whose major version is no longer that of their instance among keys.
-func upgradedSince(s *state.State, keys []string) map[string]bool {
-	upgraded := map[string]bool{}
-	for _, k := range keys {
-		if r := s.Specs.At(k); majorOf(r) != 0 && majorOf(newestOf(s, r.CustodyKey())) > majorOf(r) {
-			upgraded[r.CustodyKey()] = true
-		}
-	}
-	return upgraded
 }

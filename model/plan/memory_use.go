@@ -6,16 +6,17 @@ import (
 	"math"
 	"slices"
 
+	"github.com/isonomia-mesh/isonomia/model/plan/internal/query"
 	"github.com/isonomia-mesh/isonomia/model/quantity"
 	"github.com/isonomia-mesh/isonomia/model/state"
 )
 
-// MemoryUse is what nodes have measured, by id. It changes by the minute, so it is a preference and never refuses a node.
+// MemoryUse has the memory use that nodes have measured, by node id. It changes quickly, so placement treats it only as a preference.
 type MemoryUse map[string]NodeMemory
 
-// NodeMemory is the memory of a node, in bytes.
+// NodeMemory has a node's free memory and the memory use of each of its services, in bytes.
 type NodeMemory struct {
-	Free     int64 // negative: it would lack that much
+	Free     int64 // negative if the node would lack that much memory
 	Services map[ServiceID]int64
 }
 
@@ -30,31 +31,31 @@ func (id ServiceID) IsOn(s *state.State, node string) bool {
 	})
 }
 
-// headroom gives a node that has not been measured the benefit of the doubt.
-func (u MemoryUse) headroom(id string) int64 {
+// freeMemoryOf returns the free bytes of a node. A node without a measurement counts as having unlimited memory.
+func (u MemoryUse) freeMemoryOf(id string) int64 {
 	if n, measured := u[id]; measured {
 		return n.Free
 	}
 	return math.MaxInt64
 }
 
-// footprint returns the most that a service uses on one node.
-func (u MemoryUse) footprint(system, service string) (most int64) {
+// largestUseOf returns the most memory that a service uses on any one node.
+func (u MemoryUse) largestUseOf(system, service string) (most int64) {
 	for _, n := range u {
 		most = max(most, n.Services[ServiceID{system, service}])
 	}
 	return most
 }
 
-// arrivals returns how much more the services that a plan brings to measured nodes will use there, by node and service.
-func (u MemoryUse) arrivals(p Plan) map[string]map[string]int64 {
+// additionalUse returns how much more memory the services that a plan starts or moves will use on measured nodes, by node and service.
+func (u MemoryUse) additionalUse(p Plan) map[string]map[string]int64 {
 	all := map[string]map[string]int64{}
 	for _, c := range p.Changes {
 		n, measured := u[c.Node]
 		if !measured || c.Action != ActStart && c.Action != ActMove {
 			continue
 		}
-		more := u.footprint(p.System, c.Service) - n.Services[ServiceID{p.System, c.Service}] // a replica is there already
+		more := u.largestUseOf(p.System, c.Service) - n.Services[ServiceID{p.System, c.Service}] // a replica may already use memory on that node
 		if more == 0 {
 			continue
 		}
@@ -66,10 +67,10 @@ func (u MemoryUse) arrivals(p Plan) map[string]map[string]int64 {
 	return all
 }
 
-// After returns what is free once the instances of a plan run.
+// After returns the expected memory use once the instances of a plan are running.
 func (u MemoryUse) After(p Plan) MemoryUse {
 	then := maps.Clone(u)
-	for id, services := range u.arrivals(p) {
+	for id, services := range u.additionalUse(p) {
 		n := then[id]
 		for _, bytes := range services {
 			n.Free -= bytes
@@ -79,15 +80,15 @@ func (u MemoryUse) After(p Plan) MemoryUse {
 	return then
 }
 
-// Warnings names the nodes that lack the memory for what a plan brings to them.
+// Warnings names the nodes that lack the memory for the services that a plan starts on them.
 func (u MemoryUse) Warnings(s *state.State, p Plan) (warnings []string) {
 	size := func(bytes int64) string { return quantity.Format(state.AttrMemory, bytes*quantity.Milli) }
-	arrivals := u.arrivals(p)
+	arrivals := u.additionalUse(p)
 	then := u.After(p)
 	for _, id := range state.SortedKeys(arrivals) {
 		if then[id].Free < 0 {
 			warnings = append(warnings, fmt.Sprintf("%s would run short of memory: the node has %s available, and would receive %s, whose current memory use is %s",
-				s.NodeName(id), size(max(0, u[id].Free)), shortList(state.SortedKeys(arrivals[id])), size(u[id].Free-then[id].Free)))
+				s.NodeName(id), size(max(0, u[id].Free)), query.ShortList(state.SortedKeys(arrivals[id])), size(u[id].Free-then[id].Free)))
 		}
 	}
 	return warnings

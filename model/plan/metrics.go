@@ -7,10 +7,10 @@ import (
 	"github.com/isonomia-mesh/isonomia/model/config"
 )
 
-// metricsVersion is the State version from which every member can parse the attribute metrics.
+// metricsVersion is the first State version in which every member can parse the attribute metrics.
 const metricsVersion = 8
 
-// checkMetrics refuses a model that an older member could not compose again as the leader.
+// checkMetrics rejects the attribute metrics while a member runs an older release, which could not compose the model if it became leader.
 func (c *composer) checkMetrics() {
 	if c.in.Adapt || c.in.State.Version >= metricsVersion {
 		return

@@ -269,7 +269,7 @@ func TestEveryAttributeHasARule(t *testing.T) {
 	vocabulary := modelVocabulary()
 	for _, name := range vocabulary {
 		if !slices.Contains(decided, name) {
-			t.Errorf("%s has no rule. If it can name a path, an account, a host or a socket, add it to uses.go and to sharingRules; otherwise to one of the other lists", name)
+			t.Errorf("%s has no rule. If it can name a path, an account, a host or a socket, add it to internal/access and to sharingRules; otherwise to one of the other lists", name)
 		}
 	}
 	for _, name := range decided {

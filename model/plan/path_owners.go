@@ -11,8 +11,9 @@ import (
 	"github.com/isonomia-mesh/isonomia/model/state"
 )
 
-// settledOwners returns whose user ids a container has in a path, if the model or an earlier deployment says; else "".
-func (c *composer) settledOwners(s *config.Service, m rights.Mount, node string) string {
+// establishedPathOwners returns whether a container uses the node's or the service's user ids in a host path, as set by the model or by an earlier
+// deployment. It returns "" if neither has decided.
+func (c *composer) establishedPathOwners(s *config.Service, m rights.Mount, node string) string {
 	if s.Run.PathOwners != "" {
 		return s.Run.PathOwners
 	}
@@ -37,55 +38,47 @@ func (c *composer) settledOwners(s *config.Service, m rights.Mount, node string)
 	return elsewhere
 }
 
-// nodeOwners returns the paths in which a service would have the user ids of a node.
-func (c *composer) nodeOwners(s *config.Service, node string) (paths []string) {
+// pathsWithNodeUserIDs returns the host paths in which a container would use the node's own user ids.
+func (c *composer) pathsWithNodeUserIDs(s *config.Service, node string) (paths []string) {
 	if !s.IsContainer() || c.in.State.Version < state.NodePathsVersion {
 		return nil
 	}
-	for _, m := range nodeMounts(s) {
+	for _, m := range hostPathMounts(s) {
 		allowed := rights.Announced(c.in.State.Nodes.At(node).Attributes).Refusal(rights.Asked{Owners: []string{m.From}}) == ""
-		if owners := c.settledOwners(s, m, node); owners == config.OwnersOfNode || owners == "" && allowed {
+		if owners := c.establishedPathOwners(s, m, node); owners == config.OwnersOfNode || owners == "" && allowed {
 			paths = append(paths, m.From)
 		}
 	}
 	return paths
 }
 
-// PathUse is a path of a node that a container gets anew, or with other user ids.
-type PathUse struct {
-	rights.Mount
-	Instance state.InstanceSpec
-	// Former are the nodes on which the service leaves this path behind. Without any, Choices are the others that it might have got.
-	Former, Choices []string
-}
-
-// resolvePaths chooses the user ids in the mounts of an instance, and notes what a plan must check and tell.
-func (c *composer) resolvePaths(s *config.Service, r *state.InstanceSpec) {
-	owners := c.nodeOwners(s, r.Node)
+// resolveHostPaths chooses the user ids for an instance's host path mounts, and records the paths that the plan must check or warn about.
+func (c *composer) resolveHostPaths(s *config.Service, r *state.InstanceSpec) {
+	owners := c.pathsWithNodeUserIDs(s, r.Node)
 	r.Spec.Launch.Container.NodeOwners = strings.Join(owners, "\n")
-	r.NewPaths = c.newPaths(s, r.Node)
+	r.NewPaths = c.hostPathsToCreate(s, r.Node)
 	if c.in.Adapt || c.holds == nil || r.Index > 0 {
 		return
 	}
 	var was state.Launch
-	if old := c.current(s.Name, r.Node); old != nil {
+	if old := c.currentInstance(s.Name, r.Node); old != nil {
 		was = old.Spec.Launch
 	}
 	unused := func(nodes []string) []string {
 		return slices.DeleteFunc(slices.Clone(nodes), func(id string) bool { return slices.Contains(c.where[s.Name], id) })
 	}
-	for _, m := range nodeMounts(s) {
+	for _, m := range hostPathMounts(s) {
 		sameUser := was.Container.User == r.Spec.Launch.Container.User && slices.Contains(rights.NodeOwners(was), m.From) == slices.Contains(owners, m.From)
 		if sameUser && slices.Contains(rights.Mounts(was), m) {
 			continue
 		}
 		if why := rights.Announced(c.in.State.Nodes.At(r.Node).Attributes).Refusal(rights.Of(r.Spec)); why != "" && len(owners) > 0 {
-			// Placement lets a service keep the rights that it has on a node, but the node would refuse the restart.
+			// Placement lets a service keep its current rights on a node, but the node would refuse to restart the service.
 			c.fail(s.Range, fmt.Sprintf("service %q is on %s, which %s", s.Name, c.in.State.NodeName(r.Node), why), "Start the agent of that node with the flag shown.")
 			return
 		}
 		use := PathUse{Mount: m, Instance: *r}
-		if slices.Contains(localMounts(s), m) {
+		if slices.Contains(nodeSpecificMounts(s), m) {
 			if use.Former = unused(c.holds[s.Name].nodes); len(use.Former) == 0 {
 				use.Choices = unused(c.candidates(s))
 			}

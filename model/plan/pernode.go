@@ -7,26 +7,27 @@ import (
 	"strconv"
 
 	"github.com/isonomia-mesh/isonomia/model/config"
+	"github.com/isonomia-mesh/isonomia/model/plan/internal/diff"
 	"github.com/isonomia-mesh/isonomia/model/quantity"
 	"github.com/isonomia-mesh/isonomia/model/state"
 )
 
 const (
-	perNodeVersion = 8 // the State version whose gates know siblings
-	indexVariable  = "ISONOMIA_INDEX"
-	maxDemand      = math.MaxInt64 / 4 // more than any node has
+	perNodeVersion    = 8                 // the first State version that supports several instances of a service on one node
+	maxResourceDemand = math.MaxInt64 / 4 // more of a resource than any node has, yet safe from overflow
 )
 
-// perNode returns how many instances a service has on one of its nodes.
-func (c *composer) perNode(s *config.Service, node string) int {
+// instancesPerNode returns how many instances a service runs on one of its nodes.
+func (c *composer) instancesPerNode(s *config.Service, node string) int {
 	if s.PerNode != config.PerCore {
 		return max(s.PerNode, 1)
 	}
-	cores, _ := quantity.Parse(c.info[node].Attributes[state.AttrCores].Text) // a value that is no amount counts as 0
+	cores, _ := quantity.Parse(c.info[node].Attributes[state.AttrCores].Text) // a value that does not parse counts as 0
 	return int(min(max(cores/quantity.Milli, 1), state.MaxPerNode))
 }
 
-// demandsByNode returns what all instances of a unit would need on each node; nil if no service of it has per_node.
+// demandsByNode returns the resources that all instances of a placement unit would need on each node. It returns nil unless a service with per_node
+// needs resources.
 func (l *layout) demandsByNode(u unit) (demands [][]int64) {
 	if !slices.ContainsFunc(u.services, func(s *config.Service) bool { return s.PerNode != 0 && len(s.Needs) > 0 }) {
 		return nil
@@ -34,9 +35,9 @@ func (l *layout) demandsByNode(u unit) (demands [][]int64) {
 	for _, node := range l.nodes {
 		demand := make([]int64, len(l.problem.Dimensions))
 		for _, s := range u.services {
-			n := int64(l.perNode(s, node))
+			n := int64(l.instancesPerNode(s, node))
 			for d, name := range l.problem.Dimensions {
-				demand[d] += n * min(s.Needs[name], (maxDemand-demand[d])/n)
+				demand[d] += n * min(s.Needs[name], (maxResourceDemand-demand[d])/n)
 			}
 		}
 		demands = append(demands, demand)
@@ -44,27 +45,27 @@ func (l *layout) demandsByNode(u unit) (demands [][]int64) {
 	return demands
 }
 
-// shownIndex returns self.index, or nil if the service has none.
-func shownIndex(s *config.Service, index int) *int {
+// selfIndexValue returns the value of the model expression self.index, or nil for a service without per_node.
+func selfIndexValue(s *config.Service, index int) *int {
 	if s.PerNode == 0 {
 		return nil
 	}
 	return new(index)
 }
 
-func tellIndex(r *state.InstanceSpec) {
+func setIndexEnvVariable(r *state.InstanceSpec) {
 	if !r.PerNode {
 		return
 	}
 	if r.Spec.Env == nil {
 		r.Spec.Env = map[string]string{}
 	}
-	r.Spec.Env[indexVariable] = strconv.Itoa(r.Index)
+	r.Spec.Env[diff.IndexVariable] = strconv.Itoa(r.Index)
 }
 
-// allowsSiblings reports whether other instances can run beside r. If not, a deployment fails. An adaptation does without
-// them, so that it does not hold up other services.
-func (c *composer) allowsSiblings(s *config.Service, r *state.InstanceSpec) bool {
+// allowsSeveralPerNode reports whether more instances of r's service can run on r's node. If per_node asks for that in vain, a user's deployment
+// fails. An automatic adaptation runs a single instance instead, so that it does not block other services.
+func (c *composer) allowsSeveralPerNode(s *config.Service, r *state.InstanceSpec) bool {
 	var why, hint string
 	switch {
 	case !r.PerNode:
@@ -78,7 +79,7 @@ func (c *composer) allowsSiblings(s *config.Service, r *state.InstanceSpec) bool
 	default:
 		return true
 	}
-	if !c.in.Adapt && (r.Node == c.where[s.Name][0] || !c.diags.HasErrors()) { // once, not for each node
+	if !c.in.Adapt && (r.Node == c.where[s.Name][0] || !c.diags.HasErrors()) { // Report the error once, not for each node.
 		c.fail(s.Range, fmt.Sprintf("service %q cannot have per_node: %s", s.Name, why), hint)
 	}
 	return false

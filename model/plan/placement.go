@@ -9,6 +9,9 @@ import (
 	"strings"
 
 	"github.com/isonomia-mesh/isonomia/model/config"
+	"github.com/isonomia-mesh/isonomia/model/plan/internal/diff"
+	"github.com/isonomia-mesh/isonomia/model/plan/internal/inventory"
+	"github.com/isonomia-mesh/isonomia/model/plan/internal/query"
 	"github.com/isonomia-mesh/isonomia/model/plan/placement"
 	"github.com/isonomia-mesh/isonomia/model/quantity"
 	"github.com/isonomia-mesh/isonomia/model/state"
@@ -46,10 +49,10 @@ type layout struct {
 func (c *composer) place() {
 	c.where, c.moved = map[string][]string{}, map[string]string{}
 	c.bind()
-	c.followPrimaries()
-	c.followFallBacks()
-	c.bringHome()
-	c.withholdSpares()
+	c.keepPrimariesAfterFailover()
+	c.redirectAbandonedTakeOvers()
+	c.returnToRecoveredNodes()
+	c.findInstancesNotToReplace()
 	l := &layout{composer: c, unitOf: map[string]int{}, domains: map[string]int{}, shared: map[*string][]int{}}
 	l.buildProblem()
 	if c.diags.HasErrors() {
@@ -67,7 +70,7 @@ func (c *composer) place() {
 			first = append(first, i)
 		}
 	}
-	l.reuniteRecovered(first)
+	l.keepRecoveredApplicationsTogether(first)
 	l.assignUnits(first)
 	for _, i := range l.followers() { // where they may go depends on where others are
 		l.allow(i)
@@ -94,8 +97,8 @@ func (l *layout) buildProblem() {
 	}
 	slices.Sort(l.problem.Dimensions)
 	l.problem.Dimensions = slices.Compact(l.problem.Dimensions)
-	if n := len(l.problem.Dimensions); n > maxResources && !l.in.Adapt {
-		l.fail(config.NoRange, fmt.Sprintf("the services need %d different resources; the limit is %d", n, maxResources), "Use a constraint instead of a resource for anything that only one service needs.")
+	if n := len(l.problem.Dimensions); n > maxResourceKinds && !l.in.Adapt {
+		l.fail(config.NoRange, fmt.Sprintf("the services need %d different resources; the limit is %d", n, maxResourceKinds), "Use a constraint instead of a resource for anything that only one service needs.")
 		return
 	}
 	l.problem.Dimension = max(slices.Index(l.problem.Dimensions, d.Resource), 0)
@@ -119,10 +122,10 @@ func (l *layout) buildProblem() {
 	for i := range l.units {
 		l.poseItem(i)
 	}
-	l.poseReplicas()
+	l.reserveRoomForReplicas()
 	l.poseRules()
-	l.posePorts()
-	l.poseApplications()
+	l.addPortConflictRules()
+	l.addApplicationAffinity()
 }
 
 func (l *layout) poseNodes(costAttribute string) {
@@ -134,7 +137,7 @@ func (l *layout) poseNodes(costAttribute string) {
 			n.Capacity[d], _ = quantity.Parse(info.Attributes[name].Text) // a value that is no amount counts as 0
 		}
 		n.Cost, _ = quantity.Parse(info.Attributes[costAttribute].Text)
-		n.Headroom = l.in.Memory.headroom(id)
+		n.Headroom = l.in.Memory.freeMemoryOf(id)
 		l.problem.Nodes[k] = n
 	}
 	for _, r := range l.in.State.Instances.All() { // other systems share the nodes
@@ -166,7 +169,7 @@ func (l *layout) poseItem(i int) {
 	}
 	for _, s := range u.services {
 		it.Weight = min(it.Weight+l.weight(s), math.MaxInt32)
-		it.Footprint += l.in.Memory.footprint(l.in.System, s.Name)
+		it.Footprint += l.in.Memory.largestUseOf(l.in.System, s.Name)
 	}
 	l.problem.Items[i] = it
 	if g := l.bound[u.services[0].Name]; g == nil || g.single {
@@ -190,7 +193,7 @@ func (l *layout) weight(s *config.Service) int64 {
 func (l *layout) allow(i int) {
 	u, it := l.units[i], &l.problem.Items[i]
 	lead := u.services[0]
-	allowed := l.ableToLoad(u, l.candidates(lead))
+	allowed := l.nodesAbleToLoadData(u, l.candidates(lead))
 	it.Allowed = l.numbers(allowed)
 	var kept int
 	for _, s := range l.in.heaviest(u.services) {
@@ -208,15 +211,15 @@ func (l *layout) allow(i int) {
 			}
 		}
 	}
-	l.holdPlaces(i)
+	l.fixPlacesDuringOutage(i)
 	for _, s := range l.in.heaviest(u.services) { // prefer the node of the state: it needs no restore
 		if k, member := l.index[l.in.home(s)]; member && !slices.Contains(it.Previous, k) {
 			it.Previous = append(it.Previous, k)
 		}
 	}
-	l.preferRunning(i)
-	l.holdPrimary(i)
-	l.spareFormerPorts(i)
+	l.preferNodesStillRunning(i)
+	l.constrainPrimary(i)
+	l.avoidRelayedPorts(i)
 }
 
 // numbers returns the indexes of nodes in l.nodes. Services with the same candidates share one list.
@@ -245,7 +248,7 @@ func (l *layout) waits(u unit, id string, allowed []string) bool {
 	}
 	for _, s := range u.services {
 		if (u.group != nil || !s.All) && l.waitsFor(s, id, allowed) {
-			l.warn("%s stays on %s, which is down: %s", s.Name, l.in.State.NodeName(id), cmp.Or(l.heldAway(s, ""), l.in.whyWait(s, id)))
+			l.warn("%s stays on %s, which is down: %s", s.Name, l.in.State.NodeName(id), cmp.Or(l.hostPathObstacle(s, ""), l.in.whyWait(s, id)))
 			return true
 		}
 		if n := l.in.State.Nodes.At(id); l.in.Adapt && n.TakesNothingNew() != "" && n.Takes() && len(allowed) == 0 {
@@ -337,14 +340,14 @@ func (l *layout) assignUnits(units []int) {
 		for _, k := range l.solver.Where(i) {
 			ids = append(ids, l.nodes[k])
 		}
-		ids = l.orPrimary(i, l.withUnreplaced(i, ids))
+		ids = l.orCurrentPrimary(i, l.withUnreplacedDownNodes(i, ids))
 		for _, s := range l.units[i].services {
 			l.where[s.Name] = ids
 		}
 	}
 	for _, i := range units {
 		it, u := l.problem.Items[i], l.units[i]
-		if missing := it.Copies - len(l.where[u.services[0].Name]); missing > 0 && !it.Everywhere && !l.hopeless() {
+		if missing := it.Copies - len(l.where[u.services[0].Name]); missing > 0 && !it.Everywhere && !l.shouldAbort() {
 			l.lacks(i, missing)
 		}
 	}
@@ -392,18 +395,9 @@ func (l *layout) obstacles(i int) string {
 			out = append(out, fmt.Sprintf("and %d more reasons", len(reasons)-k))
 			break
 		}
-		out = append(out, shortList(nodes[why])+": "+why)
+		out = append(out, query.ShortList(nodes[why])+": "+why)
 	}
 	return strings.Join(out, "; ")
-}
-
-// shortList returns at most a few names.
-func shortList(names []string) string {
-	const most = 5
-	if len(names) > most {
-		return fmt.Sprintf("%s and %d more", strings.Join(names[:most], ", "), len(names)-most)
-	}
-	return strings.Join(names, ", ")
 }
 
 // tellMoved notes why instances leave nodes that take instances.
@@ -412,23 +406,12 @@ func (l *layout) tellMoved() {
 		for _, s := range u.services {
 			for _, id := range l.previous[s.Name] {
 				if !slices.Contains(l.where[s.Name], id) {
-					l.moved[movedKey(s.Name, id)] = cmp.Or(l.refusalOf(i, id), l.solver.Moved(i))
+					l.moved[diff.MovedKey(s.Name, id)] = cmp.Or(l.refusalOf(i, id), l.solver.Moved(i))
 				}
 			}
 		}
 	}
 }
-
-func movedKey(service, node string) string { return service + "/" + node }
-
-// Placement says why a service is where it is, and why not elsewhere.
-type Placement struct {
-	Service string
-	On, Not []NodeReason // in name order of the nodes
-}
-
-// NodeReason is a node with a reason.
-type NodeReason struct{ Node, Why string } // id
 
 // explain returns the reasons for the services that were asked about.
 func (l *layout) explain() []Placement {
@@ -441,14 +424,14 @@ func (l *layout) explain() []Placement {
 		p := Placement{Service: name}
 		for k, id := range l.nodes {
 			if slices.Contains(l.where[name], id) {
-				p.On = append(p.On, NodeReason{id, l.together(i, l.solver.Reason(i, k))})
+				p.On = append(p.On, NodeReason{Node: id, Why: l.together(i, l.solver.Reason(i, k))})
 				continue
 			}
 			why := l.refusalOf(i, id)
 			if why == "" {
 				why = l.solver.Reason(i, k)
 			}
-			p.Not = append(p.Not, NodeReason{id, why})
+			p.Not = append(p.Not, NodeReason{Node: id, Why: why})
 		}
 		out = append(out, p)
 	}
@@ -471,7 +454,7 @@ func (l *layout) together(i int, why string) string {
 func (l *layout) refusalOf(i int, id string) string {
 	u := l.units[i]
 	for _, s := range u.services {
-		if why := cmp.Or(l.refusal(s, id), lackOf(s, l.info[id]), l.cannotLoad(s, id)); why != "" {
+		if why := cmp.Or(l.refusal(s, id), lackOf(s, l.info[id]), l.dataLoadObstacle(s, id)); why != "" {
 			if len(u.services) > 1 {
 				return s.Name + ": " + why
 			}
@@ -513,13 +496,13 @@ func (c *composer) mismatch(s *config.Service, id string) string {
 	n := c.in.State.Nodes.At(id)
 	switch {
 	case !n.Accepts(c.in.System):
-		return dedicatedElsewhere
+		return dedicatedWorkerReason
 	case n.TakesNothingNew() != "" && !c.in.isThere(s, id):
 		return n.TakesNothingNew()
 	case lacksSystemd(s, n):
 		return "the node does not run systemd, or its agent is not root"
 	case n.HasOldKeeper() && needsCurrentKeeper(s) && !(c.in.Adapt && c.in.isThere(s, id)):
-		return oldKeeper(n.Name)
+		return diff.OldKeeperReason(n.Name)
 	case needsRootAgent(s) && n.Attributes[state.AttrImages] == "no" && !c.in.isThere(s, id):
 		return `the node's agent is not root or may not mount file systems, which container images and ports with "to" require`
 	case s.IsContainer() && c.in.State.Version < state.ContainerVersion:
@@ -531,18 +514,18 @@ func (c *composer) mismatch(s *config.Service, id string) string {
 	case !c.declares(n.Name):
 		return "the model has node blocks, but none for this node"
 	case !c.in.pinAllows(s.Name, n.Name):
-		if pins, applies := c.writtenPin(s); applies {
-			return "pinned to " + shortList(pins)
+		if pins, applies := c.declaredPin(s); applies {
+			return "pinned to " + query.ShortList(pins)
 		}
 		return "the node is not allowed to store the data of a database server that is pinned to other nodes"
 	}
 	if asked, some := asks(s); some {
-		asked.Owners = c.nodeOwners(s, id)
+		asked.Owners = c.pathsWithNodeUserIDs(s, id)
 		if why := c.in.deniedRights(s, asked, id); why != "" {
 			return "the node " + why
 		}
 	}
-	if why := cmp.Or(c.in.convertsElsewhere(s, id), c.heldAway(s, id), c.lacksAddress(s, id), lacksWhatItNeeds(c, s, id), c.cannotBePrimary(s, id), c.cannotMirror(s, id)); why != "" {
+	if why := cmp.Or(c.in.conversionObstacle(s, id), c.hostPathObstacle(s, id), c.publishedAddressObstacle(s, id), lacksWhatItNeeds(c, s, id), c.primaryObstacle(s, id), c.mirrorObstacle(s, id)); why != "" {
 		return why
 	}
 	if holder := c.in.custodian(s); holder != "" && holder != id && !canLeave(c.in.State, holder) {
@@ -563,7 +546,7 @@ func (c *composer) mismatch(s *config.Service, id string) string {
 		}
 	}
 	for _, k := range s.Constraints {
-		if why := violated(k, info, &c.used.steps); why != "" {
+		if why := inventory.ConstraintViolation(k, info, &c.used.steps); why != "" {
 			return why
 		}
 	}
@@ -651,13 +634,13 @@ func (c *composer) askedOf(s *config.Service) string {
 	if c.in.Model.Distribution.Sticky != config.StickyNone {
 		fmt.Fprintf(&b, " sticky %t %q", s.State != nil && s.State.Managed, c.previous[s.Name])
 	}
-	if len(c.portsToPlace(s)) > 0 {
+	if len(c.fixedPortsForPlacement(s)) > 0 {
 		b.WriteString(" ports of " + s.Name)
 	}
 	if s.Replicates() || c.in.conversionSource(s) != "" {
 		b.WriteString(" server " + s.Name)
 	}
-	if len(nodeMounts(s))+len(publishedAddresses(s)) > 0 {
+	if len(hostPathMounts(s))+len(publishedAddresses(s)) > 0 {
 		b.WriteString(" paths and addresses of " + s.Name)
 	}
 	present := c.sick
@@ -729,11 +712,11 @@ func (in Compose) whyWait(s *config.Service, id string) string {
 	return "no other node may run the service"
 }
 
-func (in Compose) custodian(s *config.Service) string { return in.ownCustody(s).Node }
+func (in Compose) custodian(s *config.Service) string { return in.custodyForPlacement(s).Node }
 
 // home returns the node where the state of a service is, or came from if it is on its way. It can start there without restoring.
 func (in Compose) home(s *config.Service) string {
-	cu := in.ownCustody(s)
+	cu := in.custodyForPlacement(s)
 	return cmp.Or(cu.Node, cu.From)
 }
 
@@ -752,13 +735,13 @@ func (c *composer) candidates(s *config.Service) []string {
 	}
 	if g.single {
 		for _, m := range g.members {
-			ids = both(ids, c.fitting(m))
+			ids = query.Intersect(ids, c.fitting(m))
 		}
 		return ids
 	}
 	for _, u := range g.uses {
 		if u.service == s {
-			ids = both(ids, c.where[u.target.Name])
+			ids = query.Intersect(ids, c.where[u.target.Name])
 		}
 	}
 	return ids
@@ -786,7 +769,7 @@ func (c *composer) waitTogether() {
 		for _, s := range c.services {
 			if on := missing(c.where, s); on != "" && len(c.where[s.Name]) > 0 {
 				for _, id := range c.where[s.Name] {
-					c.moved[movedKey(s.Name, id)] = "the service waits for " + on
+					c.moved[diff.MovedKey(s.Name, id)] = "the service waits for " + on
 				}
 				c.where[s.Name], again = nil, true
 				c.warn("%s waits for %s", s.Name, on)
@@ -827,7 +810,7 @@ func (c *composer) short(s *config.Service, missing, fitting int, obstacles stri
 		return
 	}
 	hint := "Members that are up: " + strings.Join(c.in.upNames(), ", ") + "."
-	if pins, _ := c.writtenPin(s); len(pins) > 0 {
+	if pins, _ := c.declaredPin(s); len(pins) > 0 {
 		hint = fmt.Sprintf("The service is pinned to %s. %s", strings.Join(pins, ", "), hint)
 	}
 	d := config.Problem(s.Range, why, hint)

@@ -389,7 +389,7 @@ func (c *composer) assign(s *config.Service, r state.Reservation) {
 		if holder, taken := c.numbers.takenFor(r, r.Number); taken {
 			hint := "Choose another port number, or pin the two services to different nodes."
 			if _, fixed := c.numbers.fixed[r.Resource][r.Number]; fixed && c.usesOtherProtocol(r) {
-				hint += " " + sharingHint
+				hint += " " + portSharingHint
 			}
 			if _, fixed := c.numbers.fixed[r.Resource][r.Number]; !fixed {
 				hint = fmt.Sprintf(`%s was assigned that port automatically. Choose another port number, or set other ranges in an ids "ports" block in the model of %[1]s.`, holder)
@@ -400,7 +400,7 @@ func (c *composer) assign(s *config.Service, r state.Reservation) {
 		c.take(r)
 		return
 	}
-	if c.numbers.usedUp[r.Counter()] || c.hopeless() {
+	if c.numbers.usedUp[r.Counter()] || c.shouldAbort() {
 		return
 	}
 	last := c.in.Model.IDs[r.Resource].Last

@@ -5,21 +5,24 @@ import (
 	"slices"
 
 	"github.com/isonomia-mesh/isonomia/model/config"
+	"github.com/isonomia-mesh/isonomia/model/plan/internal/query"
+	"github.com/isonomia-mesh/isonomia/model/plan/internal/snapshots"
+	"github.com/isonomia-mesh/isonomia/model/plan/internal/timelines"
 	"github.com/isonomia-mesh/isonomia/model/state"
 )
 
-// This file places the primary of a server; replicas.go chooses the nodes of its replicas.
+// This file places the primary of a database server or mirror. replicas.go chooses the nodes of its replicas.
 
-// withDatabases returns a server and the databases in it, or a mirror and all that fail over with it.
-func (c *composer) withDatabases(server *config.Service) []*config.Service {
-	return servicesWhere(c.services, func(s *config.Service) bool {
+// serverWithHostedServices returns a server and the databases in it, or a mirror and all services that fail over with it.
+func (c *composer) serverWithHostedServices(server *config.Service) []*config.Service {
+	return query.FilterServices(c.services, func(s *config.Service) bool {
 		return s == server || s.Container == server.Name || server.IsMirror() && s.Mirrored
 	})
 }
 
-// pinnedNodes returns the nodes that the pins of a server and of its databases allow; nil if there are no pins.
+// pinnedNodes returns the nodes that the pins of a server and of all its databases allow, or nil if there are no pins.
 func (c *composer) pinnedNodes(server *config.Service) (ids []string) {
-	for _, s := range c.withDatabases(server) {
+	for _, s := range c.serverWithHostedServices(server) {
 		if _, pinned := c.in.Model.Distribution.Pin[s.Name]; !pinned {
 			continue
 		}
@@ -31,27 +34,28 @@ func (c *composer) pinnedNodes(server *config.Service) (ids []string) {
 	return ids
 }
 
-// followPrimaries keeps servers where a failover has brought them: in a rollback, and until a pinned node can have them back.
-func (c *composer) followPrimaries() {
+// keepPrimariesAfterFailover keeps each server on the node that a failover has moved it to: during a rollback, and until a pinned node can take it
+// back.
+func (c *composer) keepPrimariesAfterFailover() {
 	c.suspended = map[string][]string{}
 	for _, s := range c.services {
-		if !s.Replicates() || !c.in.State.Replication.Has(c.in.component(s)) {
+		if !s.Replicates() || !c.in.State.Replication.Has(c.in.custodyKeyOf(s)) {
 			continue
 		}
-		returns := c.in.Prefer != nil || s.IsMirror() && len(CannotLeave(c.in.State, c.in.component(s))) > 0
+		returns := c.in.Prefer != nil || s.IsMirror() && len(timelines.CannotLeave(c.in.State, c.in.custodyKeyOf(s))) > 0
 		if primary := c.in.custodian(s); c.in.Adapt && returns && primary != "" {
 			for _, m := range c.placedWith(s) {
 				c.previous[m.Name] = []string{primary}
 			}
 		}
 		pins := c.pinnedNodes(s)
-		if s.State.Replicas == 0 || pins == nil || len(pins) == 0 && !c.in.Adapt || slices.ContainsFunc(pins, func(id string) bool { return c.takesPrimary(s, id) }) {
+		if s.State.Replicas == 0 || pins == nil || len(pins) == 0 && !c.in.Adapt || slices.ContainsFunc(pins, func(id string) bool { return c.canPinnedNodeBePrimary(s, id) }) {
 			continue
 		}
 		m := *c.in.Model
 		m.Distribution.Pin = maps.Clone(m.Distribution.Pin)
-		substitutes := c.substitutes(s)
-		for _, member := range c.withDatabases(s) {
+		substitutes := c.nodesSubstitutingPin(s)
+		for _, member := range c.serverWithHostedServices(s) {
 			c.suspended[member.Name], m.Distribution.Pin[member.Name] = m.Distribution.Pin[member.Name], substitutes
 		}
 		c.in.Model = &m
@@ -59,29 +63,29 @@ func (c *composer) followPrimaries() {
 	}
 }
 
-// writtenPin returns the pin of a service as its model has it, and whether that is in force.
-func (c *composer) writtenPin(s *config.Service) (names []string, applies bool) {
+// declaredPin returns the pin of a service as written in its model, and whether the pin currently applies.
+func (c *composer) declaredPin(s *config.Service) (names []string, applies bool) {
 	if names, suspended := c.suspended[s.Name]; suspended {
 		return names, false
 	}
 	return c.in.Model.Distribution.Pin[s.Name], true
 }
 
-// substitutes returns the names of the nodes that may run a server while no node of its pin can.
-func (c *composer) substitutes(server *config.Service) (names []string) {
-	trust, component := c.trust(), c.in.component(server)
+// nodesSubstitutingPin returns the names of the nodes that may run a server while none of its pinned nodes can.
+func (c *composer) nodesSubstitutingPin(server *config.Service) (names []string) {
+	trust, component := c.trust(), c.in.custodyKeyOf(server)
 	for _, id := range c.nodes {
-		if Hosts(c.in.State, id, component) || trust.Allows(id, component, HoldReplica) {
+		if snapshots.Hosts(c.in.State, id, component) || trust.Allows(id, component, HoldReplica) {
 			names = append(names, c.info[id].Name)
 		}
 	}
 	return names
 }
 
-// takesPrimary reports whether a pin to a node applies now. An adaptation switches back only when the data are there, so that
-// it holds up no other repair.
-func (c *composer) takesPrimary(s *config.Service, id string) bool {
-	n, all := c.in.State.Nodes.At(id), c.in.State.Replication.At(c.in.component(s))
+// canPinnedNodeBePrimary reports whether a pinned node can be a server's primary now. An automatic adaptation switches back only once that node has
+// the data, so that it blocks no other repair.
+func (c *composer) canPinnedNodeBePrimary(s *config.Service, id string) bool {
+	n, all := c.in.State.Nodes.At(id), c.in.State.Replication.At(c.in.custodyKeyOf(s))
 	switch {
 	case !n.Takes():
 		return false
@@ -89,20 +93,21 @@ func (c *composer) takesPrimary(s *config.Service, id string) bool {
 		return true
 	case n.TakesNothingNew() != "" && !c.in.isThere(s, id), c.in.State.Nodes.At(all.Primary).Down:
 		return false
-	case c.in.Adapt && slices.Contains(all.Suspects, id) && (all.Promoting || c.current(s.Name, id) == nil): // unless a person moves it there
+	case c.in.Adapt && slices.Contains(all.Suspects, id) && (all.Promoting || c.currentInstance(s.Name, id) == nil): // Only a user's deployment may move the primary to a suspect node.
 		return false
 	}
-	return !c.in.Adapt || c.current(s.Name, id) != nil || slices.Contains(all.Nodes(state.Sync), id)
+	return !c.in.Adapt || c.currentInstance(s.Name, id) != nil || slices.Contains(all.Nodes(state.Sync), id)
 }
 
-// holdPrimary fixes unit i to the node of its server's data, where it must not lose that. If it has to leave, it prefers a replica.
-func (l *layout) holdPrimary(i int) {
+// constrainPrimary fixes placement unit i to the node of its server's primary if the server must not move. If it has to move, nodes with a replica
+// are preferred.
+func (l *layout) constrainPrimary(i int) {
 	u, it := l.units[i], &l.problem.Items[i]
 	at := slices.IndexFunc(u.services, (*config.Service).Replicates)
 	if at < 0 {
 		return
 	}
-	all := l.in.State.Replication.At(l.in.component(u.services[at]))
+	all := l.in.State.Replication.At(l.in.custodyKeyOf(u.services[at]))
 	k, member := l.index[all.Primary]
 	if !member {
 		return
@@ -123,8 +128,9 @@ func (l *layout) holdPrimary(i int) {
 	}
 }
 
-// orPrimary returns the nodes of unit i. An adaptation that has found none for a server leaves it with its data.
-func (l *layout) orPrimary(i int, ids []string) []string {
+// orCurrentPrimary returns ids, the nodes of placement unit i. If an automatic adaptation found no node for a server, it returns the node with the
+// data.
+func (l *layout) orCurrentPrimary(i int, ids []string) []string {
 	for _, s := range l.units[i].services {
 		if len(ids) == 0 && l.in.Adapt && s.Replicates() {
 			if n, member := l.in.State.Nodes.Get(l.in.custodian(s)); member && n.Takes() {

@@ -7,25 +7,25 @@ import (
 	"github.com/isonomia-mesh/isonomia/model/state"
 )
 
-// This file lets two containers publish one port number for different protocols: see model/state/protocols.go.
+// This file lets two containers publish the same port number for different protocols: see model/state/protocols.go.
 
-const sharingHint = "One number can be TCP in one service and UDP in another only if all nodes are upgraded, both ports are public or both are " +
+const portSharingHint = "One number can be TCP in one service and UDP in another only if all nodes are upgraded, both ports are public or both are " +
 	"closed ports of one system, neither service has on_demand, and no ingress leads to the UDP port."
 
-// canShareWithHolders reports whether number n is fixed on r's node, and all its holders there leave r its protocol.
+// canShareWithHolders reports whether port number n is already fixed on r's node, and all its holders there use a different protocol than r.
 func (a *allotter) canShareWithHolders(r state.Reservation, n int) bool {
 	holders := a.fixedOn[state.NumberKey(r.Resource, n, r.Node)]
 	excludes := func(holder state.Reservation) bool { return !a.canShare(r, holder) }
 	return a.canShare != nil && len(holders) > 0 && !slices.ContainsFunc(holders, excludes)
 }
 
-// canShareNumber reports whether two reserved ports can have the same number on a node.
-func (c *composer) canShareNumber(a, b state.Reservation) bool {
+// canSharePortNumber reports whether two port reservations can have the same number on one node.
+func (c *composer) canSharePortNumber(a, b state.Reservation) bool {
 	isSameService := a.System == b.System && a.Service == b.Service
 	return !isSameService && c.portUse(a).CanShareWith(c.portUse(b))
 }
 
-// portUse judges the ports of the composed system by its model, and those of other systems by State.
+// portUse returns how a port is used. It reads the new model for the system being composed, and State for other systems.
 func (c *composer) portUse(port state.Reservation) state.PortUse {
 	if port.System != c.in.System {
 		return c.in.State.ReservedPortUse(port)
@@ -38,8 +38,8 @@ func (c *composer) portUse(port state.Reservation) state.PortUse {
 	return r.PortUse(port.Name, c.ingresses)
 }
 
-// fixedPort returns the reservation, without a node, of the service's port with a fixed number.
-func (c *composer) fixedPort(s *config.Service, number int) state.Reservation {
+// fixedPortReservation returns the reservation, with no node set, for a service's port with a fixed number.
+func (c *composer) fixedPortReservation(s *config.Service, number int) state.Reservation {
 	r := state.Reservation{System: c.in.System, Service: s.Name, Resource: "ports", Scope: state.PortFixed, Number: number}
 	for _, p := range s.Ports {
 		if p.Assign == state.PortFixed && p.Number == number {
@@ -49,17 +49,17 @@ func (c *composer) fixedPort(s *config.Service, number int) state.Reservation {
 	return r
 }
 
-// usesOtherProtocol reports whether the author of a model could expect to get a number that is taken: the port is published for
-// one protocol, and a holder of the number for the other.
+// usesOtherProtocol reports whether a port is published only for TCP and a holder of its number only for UDP, or vice versa. The model's author could
+// then expect to share the number.
 func (c *composer) usesOtherProtocol(r state.Reservation) bool {
-	own := c.publication(r).OnlyProtocol()
+	own := c.publicationOfPort(r).OnlyProtocol()
 	return own != "" && slices.ContainsFunc(c.numbers.fixedOn[r.NumberKey()], func(holder state.Reservation) bool {
-		held := c.publication(holder).OnlyProtocol()
+		held := c.publicationOfPort(holder).OnlyProtocol()
 		return held != "" && held != own
 	})
 }
 
-func (c *composer) publication(port state.Reservation) state.Publication {
+func (c *composer) publicationOfPort(port state.Reservation) state.Publication {
 	if s := c.in.Model.Service(port.Service); s != nil && port.System == c.in.System {
 		return state.InstanceSpec{Network: s.Network}.Publication(port.Name)
 	}
@@ -71,9 +71,9 @@ func (c *composer) publication(port state.Reservation) state.Publication {
 	return ""
 }
 
-// noteProtocols sets Reservation.Protocol for the fixed ports of the instances. A reservation that has none stays as it is, so that
-// an upgrade changes no deployed system. The second holder of a number is always new, and so has a protocol.
-func (c *composer) noteProtocols(instances []state.InstanceSpec) {
+// setReservationProtocols sets Reservation.Protocol for the instances' fixed ports. An existing reservation without a protocol is left alone, so that
+// an upgrade changes no deployed system. The second holder of a number is always new, and so gets a protocol.
+func (c *composer) setReservationProtocols(instances []state.InstanceSpec) {
 	if c.in.State.Version < state.SidecarVersion {
 		return
 	}

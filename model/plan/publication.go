@@ -5,14 +5,15 @@ import (
 	"slices"
 
 	"github.com/isonomia-mesh/isonomia/model/config"
+	"github.com/isonomia-mesh/isonomia/model/plan/internal/query"
 )
 
-// publishedAddresses returns the single addresses of a machine at which a service publishes ports.
+// publishedAddresses returns the specific IP addresses, as opposed to wildcards or loopback, at which a service publishes ports.
 func publishedAddresses(s *config.Service) (all []string) {
 	if s.Network == nil {
 		return nil
 	}
-	for _, p := range SortedValues(s.Network.Publish) {
+	for _, p := range query.SortedValues(s.Network.Publish) {
 		for _, e := range p.Endpoints() {
 			if e.Address.IsGlobalUnicast() && !slices.Contains(all, e.Address.String()) {
 				all = append(all, e.Address.String())
@@ -22,29 +23,29 @@ func publishedAddresses(s *config.Service) (all []string) {
 	return all
 }
 
-func (c *composer) isHost(address string) bool {
+func (c *composer) isAddressOfAnyNode(address string) bool {
 	return slices.ContainsFunc(c.nodes, func(id string) bool { return c.in.State.Nodes.At(id).Host == address })
 }
 
-// lacksAddress keeps a service on the nodes whose hosts it publishes at.
-func (c *composer) lacksAddress(s *config.Service, id string) string {
+// publishedAddressObstacle keeps a service that publishes ports at a node's address off the other nodes. It returns the reason, or "".
+func (c *composer) publishedAddressObstacle(s *config.Service, id string) string {
 	addresses := publishedAddresses(s)
-	if slices.ContainsFunc(addresses, c.isHost) && !slices.Contains(addresses, c.in.State.Nodes.At(id).Host) {
-		return "the node does not have the address " + shortList(addresses)
+	if slices.ContainsFunc(addresses, c.isAddressOfAnyNode) && !slices.Contains(addresses, c.in.State.Nodes.At(id).Host) {
+		return "the node does not have the address " + query.ShortList(addresses)
 	}
 	return ""
 }
 
-// checkPublished refuses to guess which node has an address that is no node's host.
-func (c *composer) checkPublished(s *config.Service, node string) {
+// checkPublishedAddresses requires a pin if a service publishes ports at an IP address that no node has announced, and several nodes could run it.
+func (c *composer) checkPublishedAddresses(s *config.Service, node string) {
 	addresses := publishedAddresses(s)
-	if len(addresses) == 0 || c.in.Adapt || slices.ContainsFunc(addresses, c.isHost) {
+	if len(addresses) == 0 || c.in.Adapt || slices.ContainsFunc(addresses, c.isAddressOfAnyNode) {
 		return
 	}
 	if !s.All && len(c.candidates(s)) > s.Instances {
-		c.fail(s.Range, fmt.Sprintf("service %q is published at %s, and it is not known which node has that address", s.Name, shortList(addresses)),
+		c.fail(s.Range, fmt.Sprintf("service %q is published at %s, and it is not known which node has that address", s.Name, query.ShortList(addresses)),
 			"Pin the service to the node that has the address. In a Compose file: x-isonomia: {placement: {nodes: [NODE]}}.")
-	} else if c.current(s.Name, node) == nil {
-		c.warnOnce("%s is reachable at %s only if node %s has that address", s.Name, shortList(addresses), c.in.State.NodeName(node))
+	} else if c.currentInstance(s.Name, node) == nil {
+		c.warnOnce("%s is reachable at %s only if node %s has that address", s.Name, query.ShortList(addresses), c.in.State.NodeName(node))
 	}
 }

@@ -6,32 +6,32 @@ import (
 	"slices"
 
 	"github.com/isonomia-mesh/isonomia/model/config"
+	"github.com/isonomia-mesh/isonomia/model/plan/internal/query"
 	"github.com/isonomia-mesh/isonomia/model/state"
 )
 
-// PlacementReasons says what holds each instance of an intent's system on its node, by instance key. m is the intent's
-// model. State does not record why a strategy once chose a node, and composing again would only say "it is there
-// already". So the reasons are the rules and facts of now.
+// PlacementReasons explains why each instance of a deployment (intent) is on its node, by instance key. m is the intent's model. State does not
+// record why a strategy once chose a node, and composing again would only say "it is there already". So the reasons are the current rules and facts.
 func PlacementReasons(s *state.State, in state.Intent, m *config.Model) map[string][]string {
 	c := composeParsed(s, in, m).composer()
 	c.recall()
-	c.chooseVersions()
+	c.chooseServerVersions()
 	c.bind()
-	c.followPrimaries()
-	reasons, common := map[string][]string{}, c.commonNodes()
+	c.keepPrimariesAfterFailover()
+	reasons, common := map[string][]string{}, c.commonNodesOfGroups()
 	for r := range s.SystemRefs(in.System) {
 		service := c.named[r.Service]
 		if service == nil || r.Obsolete {
 			reasons[r.Key] = []string{"the instance is left over from an earlier deployment, and is not part of the current one"}
 			continue
 		}
-		reasons[r.Key] = append(c.ties(service, r.InstanceSpec), c.choice(service, r.Node, common))
+		reasons[r.Key] = append(c.describePlacementConstraints(service, r.InstanceSpec), c.describeNodeChoice(service, r.Node, common))
 	}
 	return reasons
 }
 
-// commonNodes returns the nodes that suit all members of each group.
-func (c *composer) commonNodes() map[*group][]string {
+// commonNodesOfGroups returns, for each group of services that must share a node, the nodes that suit all its members.
+func (c *composer) commonNodesOfGroups() map[*group][]string {
 	common := map[*group][]string{}
 	for name, g := range c.bound {
 		fitting := c.fitting(c.named[name])
@@ -44,10 +44,10 @@ func (c *composer) commonNodes() map[*group][]string {
 	return common
 }
 
-// ties returns the rules and facts that narrow the choice of an instance's node.
-func (c *composer) ties(s *config.Service, r state.InstanceSpec) (ties []string) {
-	if pins, applies := c.writtenPin(s); applies && len(pins) > 0 {
-		ties = append(ties, "the service is pinned to "+shortList(pins))
+// describePlacementConstraints lists the rules and facts that restrict on which node an instance can run.
+func (c *composer) describePlacementConstraints(s *config.Service, r state.InstanceSpec) (ties []string) {
+	if pins, applies := c.declaredPin(s); applies && len(pins) > 0 {
+		ties = append(ties, "the service is pinned to "+query.ShortList(pins))
 	}
 	if r.Home != "" && r.Home != r.Node {
 		ties = append(ties, "this instance temporarily replaces the instance on "+c.in.State.NodeName(r.Home))
@@ -66,7 +66,7 @@ func (c *composer) ties(s *config.Service, r state.InstanceSpec) (ties []string)
 		}
 	}
 	if len(users) > 0 {
-		ties = append(ties, "the service is placed together with "+shortList(users))
+		ties = append(ties, "the service is placed together with "+query.ShortList(users))
 	}
 	for _, k := range s.Constraints {
 		ties = append(ties, "the node must meet the constraint "+k.Text)
@@ -75,13 +75,13 @@ func (c *composer) ties(s *config.Service, r state.InstanceSpec) (ties []string)
 		ties = append(ties, "each instance needs a node with a different "+attribute)
 	}
 	for _, apart := range s.Apart {
-		ties = append(ties, fmt.Sprintf("the service may not share a %s with %s", cmp.Or(apart.Attribute, "node"), shortList(apart.Services)))
+		ties = append(ties, fmt.Sprintf("the service may not share a %s with %s", cmp.Or(apart.Attribute, "node"), query.ShortList(apart.Services)))
 	}
 	return ties
 }
 
-// choice says how much choice the rules of a service leave, whatever room the nodes have.
-func (c *composer) choice(s *config.Service, node string, common map[*group][]string) string {
+// describeNodeChoice says how many nodes the rules of a service allow, regardless of their free resources.
+func (c *composer) describeNodeChoice(s *config.Service, node string, common map[*group][]string) string {
 	fitting := c.fitting(s)
 	if !slices.Contains(fitting, node) {
 		return "this node no longer suits the service: " + cmp.Or(c.refusal(s, node), lackOf(s, c.info[node]), "the node is not a member of the cluster")

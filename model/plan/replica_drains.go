@@ -5,28 +5,29 @@ import (
 	"slices"
 
 	"github.com/isonomia-mesh/isonomia/model/config"
+	"github.com/isonomia-mesh/isonomia/model/plan/internal/query"
 	"github.com/isonomia-mesh/isonomia/model/serving"
 	"github.com/isonomia-mesh/isonomia/model/state"
 	"github.com/isonomia-mesh/isonomia/model/types"
 )
 
-// DrainedReplica is a replica on a node that is drained.
+// DrainedReplica describes a replica on a node that is being drained.
 type DrainedReplica struct {
 	Service string
-	Node    string // id
-	Stays   bool   // it cannot be replaced now, so a drain does not wait for it
+	Node    string // id of the drained node
+	Stays   bool   // the replica cannot be replaced now, so the drain does not wait for it
 	Message string
 
 	component string
 }
 
-// DrainedReplicas returns those of a system's servers.
+// DrainedReplicas returns the replicas of a system's servers and mirror that are on nodes being drained.
 func DrainedReplicas(parse config.Parser, s *state.State, system string) (found []DrainedReplica) {
 	for component, all := range s.Replication.Prefix(system + "/") {
 		_, service, _ := state.SplitCustodyKey(component)
 		for _, successor := range all.Replicas {
 			if successor.Replaces != successor.Node && s.Nodes.At(successor.Replaces).Draining {
-				found = append(found, awaitedSuccessor(s, component, successor))
+				found = append(found, pendingMirrorReplacement(s, component, successor))
 			}
 		}
 		for _, node := range all.Nodes() {
@@ -34,9 +35,9 @@ func DrainedReplicas(parse config.Parser, s *state.State, system string) (found 
 				continue
 			}
 			stays, why := true, "is not replaced while the primary is not running"
-			switch x := deployedChoice(parse, s, component); {
-			case x == nil || s.Nodes.At(all.Primary).Down || newestOf(s, component).Halted != "":
-			case len(x.filled(all.Nodes())) < x.server.State.Replicas:
+			switch x := deployedReplicaPlanner(parse, s, component); {
+			case x == nil || s.Nodes.At(all.Primary).Down || query.NewestInstance(s, component).Halted != "":
+			case len(x.fillToReplicaCount(all.Nodes())) < x.server.State.Replicas:
 				why = "cannot be replaced (" + x.describeObstacles() + ")"
 			case state.IsMirror(component):
 				stays = false
@@ -50,8 +51,8 @@ func DrainedReplicas(parse config.Parser, s *state.State, system string) (found 
 	return found
 }
 
-// awaitedSuccessor keeps a drain waiting for the new replica of a mirror. The drained node has stopped being the replica already.
-func awaitedSuccessor(s *state.State, component string, successor state.Replica) DrainedReplica {
+// pendingMirrorReplacement makes a drain wait for the new replica of a mirror, although the drained node is already no longer the replica.
+func pendingMirrorReplacement(s *state.State, component string, successor state.Replica) DrainedReplica {
 	name := s.NodeName(successor.Node)
 	r := DrainedReplica{Service: state.MirrorService, Node: successor.Replaces, Stays: true, component: component}
 	switch {
@@ -66,8 +67,8 @@ func awaitedSuccessor(s *state.State, component string, successor state.Replica)
 	return r
 }
 
-// MayLeave is state.MayLeave that also waits for the node's visitors to go elsewhere, and for its replicas to be replaced, where
-// they can be. A strict server keeps its last one, because it would take no more writes.
+// MayLeave returns why a node cannot leave yet, or "". Beyond state.MayLeave, it waits until the node's clients use other nodes, and its replicas are
+// replaced where possible. A strict server keeps its last replica, because it would accept no more writes.
 func MayLeave(parse config.Parser, s *state.State, node string) string {
 	if why := state.MayLeave(s, node); why != "" {
 		return why
@@ -92,10 +93,10 @@ func MayLeave(parse config.Parser, s *state.State, node string) string {
 	return serving.WhyStay(drained, node)
 }
 
-// CheckSwitchovers returns an error if a system has a primary on the node whose data no other node can read.
+// CheckSwitchovers returns an error if a system has a primary on the node, and no other node could read that primary's data.
 func CheckSwitchovers(parse config.Parser, s *state.State, system, node string) error {
 	for component, all := range s.Replication.Prefix(system + "/") {
-		x := deployedChoice(parse, s, component)
+		x := deployedReplicaPlanner(parse, s, component)
 		if all.Primary != node || x == nil {
 			continue
 		}
@@ -105,7 +106,7 @@ func CheckSwitchovers(parse config.Parser, s *state.State, system, node string) 
 			return id == node || !n.Takes() || hasNoServer && !x.server.IsMirror()
 		})
 		reads := func(id string) bool {
-			return x.excluded[id] == "" && x.cannotRead(x.server, majors{x.major, x.major}, node, id) == ""
+			return x.excluded[id] == "" && x.dataIncompatibility(x.server, majorVersions{x.major, x.major}, node, id) == ""
 		}
 		if len(others) > 0 && !slices.ContainsFunc(others, reads) {
 			return fmt.Errorf("%s cannot leave %s (%s)", x.server.Name, s.NodeName(node), x.describeObstacles())

@@ -4,15 +4,16 @@ import (
 	"slices"
 
 	"github.com/isonomia-mesh/isonomia/model/config"
+	"github.com/isonomia-mesh/isonomia/model/plan/internal/query"
 	"github.com/isonomia-mesh/isonomia/model/quantity"
 	"github.com/isonomia-mesh/isonomia/model/state"
 )
 
-// nodeNeeds has amounts of resources, by node id and attribute. A replica needs what its primary does, and a mirror's what the
-// programs on it do.
-type nodeNeeds map[string]map[string]int64
+// resourcesByNode has the needed amounts of resources, by node id and resource name. A replica needs as much as its primary, and the replica of a
+// mirror as much as the programs that use the mirror.
+type resourcesByNode map[string]map[string]int64
 
-func (all nodeNeeds) add(node string, needs map[string]int64) {
+func (all resourcesByNode) add(node string, needs map[string]int64) {
 	for name, n := range needs {
 		if all[node] == nil {
 			all[node] = map[string]int64{}
@@ -21,7 +22,7 @@ func (all nodeNeeds) add(node string, needs map[string]int64) {
 	}
 }
 
-func (all nodeNeeds) addInstances(s *state.State, counts func(*state.Instance) bool) {
+func (all resourcesByNode) addInstances(s *state.State, counts func(*state.Instance) bool) {
 	for _, r := range s.Instances.Refs("") {
 		if !r.Obsolete && counts(r) {
 			all.add(r.Node, r.Needs)
@@ -29,23 +30,23 @@ func (all nodeNeeds) addInstances(s *state.State, counts func(*state.Instance) b
 	}
 }
 
-func (all nodeNeeds) addReplicas(s *state.State, counts func(component string) bool) {
+func (all resourcesByNode) addReplicas(s *state.State, counts func(component string) bool) {
 	for component, replication := range s.Replication.All() {
-		server := newestOf(s, component)
+		server := query.NewestInstance(s, component)
 		for _, id := range replication.Nodes() {
 			if id != server.Node && counts(component) {
-				all.add(id, deployedNeeds(s, server))
+				all.add(id, deployedReplicaNeeds(s, server))
 			}
 		}
 	}
 }
 
-// deployedNeeds returns what a replica of a server or a mirror needs.
-func deployedNeeds(s *state.State, server state.InstanceSpec) map[string]int64 {
+// deployedReplicaNeeds returns the resources that a replica of a deployed server or mirror needs.
+func deployedReplicaNeeds(s *state.State, server state.InstanceSpec) map[string]int64 {
 	if !server.IsMirror() {
 		return server.Needs
 	}
-	sum := nodeNeeds{}
+	sum := resourcesByNode{}
 	for r := range s.SystemRefs(server.System) {
 		if r.Mirrored && !r.Obsolete {
 			sum.add(r.Node, r.Needs)
@@ -54,35 +55,36 @@ func deployedNeeds(s *state.State, server state.InstanceSpec) map[string]int64 {
 	return sum[server.Node]
 }
 
-// replicaNeeds is deployedNeeds by the model, for a replica on a node.
+// replicaNeeds returns the resources that a replica of a server or mirror needs on a node, according to the new model.
 func (c *composer) replicaNeeds(server *config.Service, node string) map[string]int64 {
 	if !server.IsMirror() {
 		return server.Needs
 	}
 	sum := map[string]int64{}
-	for _, s := range c.withDatabases(server) {
+	for _, s := range c.serverWithHostedServices(server) {
 		for name, amount := range s.Needs {
-			sum[name] += amount * int64(c.perNode(s, node))
+			sum[name] += amount * int64(c.instancesPerNode(s, node))
 		}
 	}
 	return sum
 }
 
 func (c *composer) capacity(node, resource string) int64 {
-	n, _ := quantity.Parse(c.info[node].Attributes[resource].Text) // a value that is no amount counts as 0
+	n, _ := quantity.Parse(c.info[node].Attributes[resource].Text) // a value that does not parse counts as 0
 	return n
 }
 
-// poseReplicas takes the needs of replicas from their nodes, as far as that evicts nothing. Their own server may use that room.
-func (l *layout) poseReplicas() {
+// reserveRoomForReplicas counts the resources of replicas as used on their nodes, as far as that evicts no instance. A replica's own server may still
+// use that room.
+func (l *layout) reserveRoomForReplicas() {
 	s := l.in.State
 	if s.Replication.Len() == 0 || len(l.problem.Dimensions) == 0 {
 		return
 	}
-	taken := nodeNeeds{}
+	taken := resourcesByNode{}
 	taken.addInstances(s, func(*state.Instance) bool { return true })
 	for component, all := range s.Replication.All() {
-		server := newestOf(s, component)
+		server := query.NewestInstance(s, component)
 		ids := slices.DeleteFunc(all.Nodes(), func(id string) bool { return id == server.Node || !s.Nodes.At(id).Takes() })
 		own := server.System == l.in.System
 		next := l.named[server.Service]
@@ -90,13 +92,13 @@ func (l *layout) poseReplicas() {
 			if next == nil || !next.Replicates() {
 				continue
 			}
-			if isPlacedAlone := len(l.placedWith(next)) == 1; next.IsMirror() && isPlacedAlone { // its programs could not use the room
+			if isPlacedAlone := len(l.placedWith(next)) == 1; next.IsMirror() && isPlacedAlone { // The mirror's programs are placed separately, and so could not use the reserved room.
 				continue
 			}
 			ids = ids[:min(len(ids), next.State.Replicas)]
 		}
 		for _, id := range ids {
-			needs := deployedNeeds(s, server)
+			needs := deployedReplicaNeeds(s, server)
 			if own {
 				needs = l.replicaNeeds(next, id)
 			}
@@ -112,7 +114,7 @@ func (l *layout) poseReplicas() {
 	}
 }
 
-// lowerDemand lets unit i need less of dimension d on node k.
+// lowerDemand reduces how much of resource d the placement unit i needs on node k.
 func (l *layout) lowerDemand(i, k, d int, by int64) {
 	it := &l.problem.Items[i]
 	for len(it.DemandOn) < len(l.nodes) {

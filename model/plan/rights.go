@@ -2,11 +2,9 @@ package plan
 
 import (
 	"fmt"
-	"maps"
-	"slices"
-	"strings"
 
 	"github.com/isonomia-mesh/isonomia/model/config"
+	"github.com/isonomia-mesh/isonomia/model/plan/internal/query"
 	"github.com/isonomia-mesh/isonomia/model/rights"
 	"github.com/isonomia-mesh/isonomia/model/state"
 	"github.com/isonomia-mesh/isonomia/model/types"
@@ -55,7 +53,7 @@ func checkRights(c *composer, s *config.Service, r state.InstanceSpec) {
 
 // lacksSystemd reports whether a service needs systemd, and a node runs none for it.
 func lacksSystemd(s *config.Service, n state.Node) bool {
-	return s.Type == types.SystemdUnit && !announces(n, state.AttrModules, s.Type)
+	return s.Type == types.SystemdUnit && !query.NodeAnnounces(n, state.AttrModules, s.Type)
 }
 
 // needsRootAgent reports whether a service needs an agent that runs as root: it has an image, or a port with the attribute to.
@@ -68,63 +66,20 @@ func mountsNixStore(s *config.Service) bool {
 	return s.Run != nil && s.Run.Launch.Nix || s.Type == types.Dysnomia && s.HasClosure()
 }
 
-// tellRights returns a warning for each service whose new instances get special rights.
-func (p *Plan) tellRights(s *state.State) []string {
-	on, asked := map[string][]string{}, map[string]rights.Asked{}
-	for _, r := range p.Added {
-		if a := rights.Of(r.Spec); a.Root || a.Gains() != "" {
-			on[r.Service], asked[r.Service] = append(on[r.Service], s.NodeName(r.Node)), a
-		}
+// ConfinedSQL reports whether the SQL files of an instance's package have rights on their own database only.
+func ConfinedSQL(s *state.State, r state.InstanceSpec) bool {
+	if chosen := types.SQLRights.In(r.Spec.Settings); chosen != "" {
+		return chosen != types.SQLServer
 	}
-	var out []string
-	for _, service := range state.SortedKeys(on) {
-		slices.Sort(on[service])
-		if nodes := strings.Join(on[service], ", "); asked[service].Root {
-			out = append(out, fmt.Sprintf("%s runs as root on %s, so the service has full control there", service, nodes))
-		} else {
-			out = append(out, fmt.Sprintf("%s %s on %s", service, asked[service].Gains(), nodes))
-		}
-	}
-	return append(out, p.tellContainerAccess(s)...)
+	return !s.KeepsServerSQL(r.CustodyKey())
 }
 
-// limitOfTasks is what state.AttrLimits calls the limit on processes and threads.
-const limitOfTasks = "tasks"
-
-// tellUnheld returns a warning for each node that cannot enforce the resource limits of its new instances.
-func (p *Plan) tellUnheld(s *state.State) []string {
-	free := map[string]map[string]bool{} // resources, by the name of the node
-	for _, r := range p.Added {
-		held, says := s.Nodes.At(r.Node).Attributes[state.AttrLimits]
-		launch := r.Spec.Launch
-		ownLimits := map[string]bool{state.AttrCores: launch.Container.CoresLimit > 0, state.AttrMemory: launch.Container.MemoryLimit > 0, limitOfTasks: launch.Tasks > 0}
-		for name, hasOwnLimit := range ownLimits {
-			if says && (hasOwnLimit || r.Needs[name] > 0) && !slices.Contains(strings.Split(held, ","), name) {
-				node := s.NodeName(r.Node)
-				if free[node] == nil {
-					free[node] = map[string]bool{}
-				}
-				free[node][name] = true
-			}
-		}
+func checkSQLRights(c *composer, s *config.Service, r state.InstanceSpec) {
+	switch chosen := types.SQLRights.In(r.Spec.Settings); {
+	case chosen == "" || !types.Of(s.Type).HasLogin():
+	case chosen != types.SQLDatabase && chosen != types.SQLServer:
+		c.fail(s.Range, fmt.Sprintf("service %q has %s = %.40q", s.Name, types.SQLRights, chosen), fmt.Sprintf("Write %q or %q.", types.SQLDatabase, types.SQLServer))
+	case !c.in.State.ConfinesSQL():
+		c.fail(s.Range, fmt.Sprintf("service %q has the setting %s, which not all nodes support yet", s.Name, types.SQLRights), upgradeHint)
 	}
-	var out []string
-	for _, node := range state.SortedKeys(free) {
-		why := "the node's agent has no cgroup that can enforce the limit; run isonomia doctor on that node to see what to do"
-		if n, _ := s.NodeByName(node); n.HasOldKeeper() {
-			why = oldKeeper(node)
-		}
-		out = append(out, fmt.Sprintf("%s cannot limit the %s of services: %s", node, strings.Join(slices.Sorted(maps.Keys(free[node])), " and "), why))
-	}
-	return out
-}
-
-// tellAdoptions returns a warning for each service that may adopt an existing database.
-func (p *Plan) tellAdoptions(s *state.State) (out []string) {
-	for _, r := range p.Added {
-		if types.Adopt.In(r.Spec.Settings) == "true" && !s.Custody.Has(r.CustodyKey()) {
-			out = append(out, fmt.Sprintf("%s takes over an existing database and its data if %s already has a database of the same name; Isonomia takes a snapshot of that database first", r.Service, s.NodeName(r.Node)))
-		}
-	}
-	return out
 }

@@ -5,7 +5,12 @@ import (
 	"slices"
 
 	"github.com/isonomia-mesh/isonomia/model/config"
+	"github.com/isonomia-mesh/isonomia/model/plan/internal/diff"
+	"github.com/isonomia-mesh/isonomia/model/plan/internal/inventory"
+	"github.com/isonomia-mesh/isonomia/model/plan/internal/query"
+	"github.com/isonomia-mesh/isonomia/model/plan/internal/transplant"
 	"github.com/isonomia-mesh/isonomia/model/state"
+	"github.com/isonomia-mesh/isonomia/model/types"
 )
 
 // Adaptation returns the plan that makes an intent fit the nodes as they are now.
@@ -48,7 +53,7 @@ func adjustment(s *state.State, in state.Intent, m Manifest) Plan {
 		if slices.ContainsFunc(s.ServiceInstances(in.System, c.Service), func(r state.Instance) bool { return isAbandonedRun(s, r) }) {
 			return DescribeOrphanedJob(c.Service) + ": run it again"
 		}
-		return p.whyLeft(s, c.Service, c.Node) + ", and no other node may run the service now"
+		return (*diff.Plan)(&p).ReasonForLeaving(s, c.Service, c.Node) + ", and no other node may run the service now"
 	})
 	return p
 }
@@ -65,7 +70,7 @@ func ComposeIntent(parse config.Parser, s *state.State, in state.Intent) (Manife
 // composeParsed returns the Compose that adapts an intent to the present nodes.
 func composeParsed(s *state.State, in state.Intent, m *config.Model) Compose {
 	return Compose{State: s, System: in.System, Model: m, Packages: in.Packages, Schemas: in.Schemas, Excluded: in.Excluded, Scaled: in.Scaled, Adapt: true,
-		Halt: stoppedUnplaced(s, in)}
+		Halt: transplant.StoppedUnplaced(s, in)}
 }
 
 // ComposeRollback returns the manifest of a settled intent. It has exactly the old instances if all their nodes are up,
@@ -79,13 +84,13 @@ func ComposeRollback(s *state.State, system string, target uint64, returns []sta
 	if !ok {
 		return Manifest{}, config.Diagnostics{config.Problem(config.NoRange, fmt.Sprintf("intent %d of %s is not kept any more", target, system), "To list the generations that you can roll back to, run isonomia history.")}
 	}
-	specs, complete := IntentInstances(s, in)
+	specs, complete := query.IntentInstances(s, in)
 	specs = withoutJobs(specs)
 	m, diags := StoredModel(config.ParseKnown, s, in)
 	if diags.HasErrors() {
 		return Manifest{}, diags
 	}
-	if complete && restorable(s, system, specs) && onTimelines(s, specs, returns) && CheckLoads(s, specs, returns) == nil {
+	if complete && restorable(s, system, specs) && onTimelines(s, specs, returns) && inventory.CheckLoads(s, specs, returns) == nil {
 		back := restore(s, in, m, specs, returns)
 		return back, ingressConflicts(s, system, m, back)
 	}
@@ -93,18 +98,6 @@ func ComposeRollback(s *state.State, system string, target uint64, returns []sta
 	again.Prefer, again.Returns, again.Jobs = specs, returns, JobsGone
 	back, diags := again.Run()
 	return back, append(diags, ingressConflicts(s, system, m, back)...)
-}
-
-// IntentInstances returns the instances of an intent's newest generation; complete is false if some are not kept any more.
-func IntentInstances(s *state.State, in state.Intent) (specs []state.InstanceSpec, complete bool) {
-	specs = []state.InstanceSpec{}
-	keys, complete := s.Manifest(in.System, in.Last)
-	for _, k := range keys {
-		r, have := s.SpecAt(k, in.Last)
-		complete = complete && have
-		specs = append(specs, r)
-	}
-	return specs, complete
 }
 
 // restorable reports whether instances can come back exactly: their nodes are up at the same address and nobody else has
@@ -146,7 +139,7 @@ func restore(s *state.State, in state.Intent, parsed *config.Model, instances []
 			}
 		}
 	}
-	refollow(s, parsed, instances)
+	resetFollowedDependencies(s, parsed, instances)
 	c := &composer{in: Compose{State: s, System: in.System}, reserved: map[string]state.Reservation{}, numbers: newAllotter(s, func(state.Reservation) bool { return true })}
 	for _, r := range instances {
 		for _, res := range instanceReservations(r) {
@@ -154,11 +147,54 @@ func restore(s *state.State, in state.Intent, parsed *config.Model, instances []
 		}
 	}
 	c.keepOwners()
-	c.noteProtocols(instances)
+	c.setReservationProtocols(instances)
 	kept := slices.DeleteFunc(slices.Clone(parsed.Services), func(s *config.Service) bool { return slices.Contains(in.Excluded, s.Name) })
 	m := Manifest{Instances: instances, Policies: policies(kept, c.in.State.Version), Returns: returns, Moves: parsed.Distribution.Moves}
 	m.Reserve, m.Release = reservationChanges(c.in, c.reserved)
-	m.Digest = DigestInstances(instances, SortedValues(c.reserved))
-	m.publish(ingresses(parsed, in.Excluded))
+	m.Digest = DigestInstances(instances, query.SortedValues(c.reserved))
+	diff.Publish(&m, ingressesWithoutExcluded(parsed, in.Excluded))
 	return m
+}
+
+// ReturningPackages returns the packages that a rollback needs again, and that may have given way meanwhile.
+func ReturningPackages(s *state.State, rollback Plan, target state.Intent) []string {
+	if !target.Evictable {
+		return nil
+	}
+	needed := map[string]bool{}
+	for _, added := range rollback.Added {
+		for _, tree := range added.Spec.Packages() {
+			needed[tree] = true
+		}
+	}
+	for _, r := range s.Instances.Refs("") {
+		for _, tree := range r.Spec.Packages() {
+			delete(needed, tree)
+		}
+	}
+	return state.SortedKeys(needed)
+}
+
+// timeline returns the timeline for a service's instance in the manifest: that of its Return, or else that of its data.
+func (in Compose) timeline(service, container string) string {
+	for _, r := range in.Returns {
+		if r.Service == service && r.Container == container {
+			return r.Timeline
+		}
+	}
+	if source := in.State.ConvertsFrom(state.CustodyKey(in.System, service, container), service); source != "" && container == types.Volume {
+		return fmt.Sprint(query.ConvertedTimelinePrefix, in.State.Custody.At(source).Epoch)
+	}
+	return in.State.Custody.At(state.CustodyKey(in.System, service, container)).NextTimeline()
+}
+
+// onTimelines reports whether instances have the timelines that they would be composed with.
+func onTimelines(s *state.State, instances []state.InstanceSpec, returns []state.Return) bool {
+	for _, r := range instances {
+		in := Compose{State: s, System: r.System, Returns: returns}
+		if r.Managed && r.Spec.Timeline != in.timeline(r.Service, r.Container) {
+			return false
+		}
+	}
+	return true
 }

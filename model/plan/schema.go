@@ -65,15 +65,3 @@ func (in Compose) schema(s *config.Service) *state.Schema {
 	schema.First = ""
 	return &schema
 }
-
-// describeMigrations describes, for a plan, the migrations that run when instance b replaces a.
-func describeMigrations(a, b state.InstanceSpec) string {
-	was, is := 0, *b.Spec.Schema
-	if a.Spec.Schema != nil {
-		was = a.Spec.Schema.Count
-	}
-	if n := is.Count - was; n > 1 {
-		return fmt.Sprintf("%d migrations run, up to %s; a snapshot of its data is taken first", n, is.Last)
-	}
-	return fmt.Sprintf("migration %s runs; a snapshot of its data is taken first", is.Last)
-}

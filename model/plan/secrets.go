@@ -2,7 +2,6 @@ package plan
 
 import (
 	"fmt"
-	"regexp"
 	"slices"
 	"strings"
 
@@ -86,37 +85,4 @@ func newestSecrets(s *state.State, r state.InstanceSpec) bool {
 		}
 	}
 	return true
-}
-
-// DescribeWithdrawn tells of the secrets that state.WithoutTrialSecrets names.
-func DescribeWithdrawn(names []string) string {
-	return "these secrets get their earlier values back: " + strings.Join(names, ", ")
-}
-
-var (
-	passwordName = regexp.MustCompile(`(?i)(^|_)(PASSWORD|PASSWD|PASS|SECRET|TOKEN|CREDENTIALS?|(API|ACCESS|PRIVATE|SECRET)_?KEY)$|_PWD$`)
-	passwordURL  = regexp.MustCompile(`://[^/@:\s]*:[^/@\s]+@`)
-)
-
-// tellPasswords names variables of new instances that seem to hold a password which all nodes can read.
-func (p *Plan) tellPasswords(s *state.State) (warnings []string) {
-	if s.Version < 3 {
-		return nil // there are no secrets yet
-	}
-	told := map[string]bool{}
-	for _, r := range p.Added {
-		for _, name := range state.SortedKeys(r.Spec.Env) {
-			key, value := r.Service+"/"+name, r.Spec.Env[name]
-			inURL := passwordURL.MatchString(value)
-			if told[key] || len(state.SecretsIn(value)) > 0 || !inURL && (!passwordName.MatchString(name) || len(value) < 4 || strings.ContainsAny(value[:1], "/.")) {
-				continue
-			}
-			told[key] = true
-			secret := strings.ToLower(strings.ReplaceAll(name, "_", "-"))
-			// Clients of all releases find the advice by its words, to replace it for a Compose project.
-			warnings = append(warnings, fmt.Sprintf("the variable %s of %s looks like a password, and every node of the cluster can read it: better isonomia secret set %s, and secret.%s in the model",
-				name, r.Service, secret, secret))
-		}
-	}
-	return warnings
 }

@@ -8,34 +8,35 @@ import (
 	"github.com/isonomia-mesh/isonomia/model/state"
 )
 
-// This file says what the nodes lack for a system that was composed with no operator to ask: by a repair or a recovery.
+// This file explains why no node can run a service after a repair or a recovery, where no user is present to see an error.
 
-// trial returns a composer that has placed the services, and done no more.
-func (in Compose) trial() *composer {
+// trialPlacement returns a composer that has only placed the services, without composing their instances.
+func (in Compose) trialPlacement() *composer {
 	c := in.composer()
 	c.recall()
-	c.chooseVersions()
+	c.chooseServerVersions()
 	c.place()
 	return c
 }
 
-// unplaced returns the services that need a node and have none, in name order.
-func (c *composer) unplaced() (names []string) {
+// unplacedServices returns the sorted names of the services that need a node and have none.
+func (c *composer) unplacedServices() (names []string) {
 	for _, s := range c.services {
-		if len(c.where[s.Name]) == 0 && (s.All || s.Instances > 0) { // a package that others use needs no node
+		if len(c.where[s.Name]) == 0 && (s.All || s.Instances > 0) { // a package that is only used by other services needs no node
 			names = append(names, s.Name)
 		}
 	}
 	return names
 }
 
-// whyUnplaced returns what keeps each service without a node off the first members. One that only waits for another has no reasons.
+// whyUnplaced returns, for each service without a node, why the first few members cannot run it. A service that only waits for another has no
+// reasons.
 func (in Compose) whyUnplaced() map[string][]string {
 	why := map[string][]string{}
-	if in.Explain = in.trial().unplaced(); len(in.Explain) == 0 {
+	if in.Explain = in.trialPlacement().unplacedServices(); len(in.Explain) == 0 {
 		return why
 	}
-	for _, p := range in.trial().explained {
+	for _, p := range in.trialPlacement().explained {
 		why[p.Service] = nil
 		if len(p.On) > 0 {
 			continue
@@ -48,7 +49,7 @@ func (in Compose) whyUnplaced() map[string][]string {
 	return why
 }
 
-// Unplaced returns why services of a deployed system fit on no node; "" for one that only waits for another such service.
+// Unplaced returns why services of a deployed system fit on no node. The reason is "" for a service that only waits for another such service.
 func Unplaced(parse config.Parser, s *state.State, system string) map[string]string {
 	in, _ := s.Intent(system, s.Systems.At(system).Intent)
 	m, diags := StoredModel(parse, s, in)
@@ -62,15 +63,14 @@ func Unplaced(parse config.Parser, s *state.State, system string) map[string]str
 	return why
 }
 
-// CannotCommit returns the strict servers of a deployed system for whose replicas there is no node at all, each with the
-// reason and the remedy.
+// CannotCommit returns the strict servers of a deployed system that have no node for any replica, each with the reason and the remedy.
 func CannotCommit(parse config.Parser, s *state.State, system string) map[string]string {
 	why := map[string]string{}
 	for r := range s.SystemRefs(system) {
 		if policy := s.PolicyOf(r.CustodyKey()); !r.Replicates || r.Obsolete || r.Halted != "" || !policy.Strict || policy.Replicas == 0 {
 			continue
 		}
-		if x := deployedChoice(parse, s, r.CustodyKey()); x != nil && len(x.filled(x.now.Nodes())) == 0 {
+		if x := deployedReplicaPlanner(parse, s, r.CustodyKey()); x != nil && len(x.fillToReplicaCount(x.replication.Nodes())) == 0 {
 			needed := "the same PostgreSQL"
 			if r.IsMirror() {
 				needed = "DRBD"

@@ -2,33 +2,37 @@ package plan
 
 import (
 	"cmp"
+	"fmt"
 	"slices"
 	"time"
 
 	"github.com/isonomia-mesh/isonomia/model/config"
+	"github.com/isonomia-mesh/isonomia/model/plan/internal/query"
+	"github.com/isonomia-mesh/isonomia/model/plan/internal/snapshots"
+	"github.com/isonomia-mesh/isonomia/model/plan/internal/timelines"
 	"github.com/isonomia-mesh/isonomia/model/state"
 	"github.com/isonomia-mesh/isonomia/model/types"
 )
 
-// Stakes is what one system has on the nodes that are up. It is not safe for concurrent use.
+// Stakes holds a system's services and data on the nodes that are up, to estimate the cost of node failures. It is not safe for concurrent use.
 type Stakes struct {
 	*composer
 	voters Voters
 	now    time.Time
-	// planned says that the copies count which the policies promise, and not those that exist.
+	// planned is set for a plan, where the copies that the policies promise count instead of the existing copies.
 	planned bool
 
-	specs     map[string]*state.InstanceSpec // by service: one of its instances
-	hosted    map[string][]*config.Service   // by node id: those with an instance or a replica there
-	dataPaths map[string]string              // by service: a path of its node that has data
-	rivals    map[string][]rival             // by service
-	taken     nodeNeeds
+	specs             map[string]*state.InstanceSpec // one instance of each service, by service name
+	servicesByNode    map[string][]*config.Service   // the services with an instance or a replica on each node, by node id
+	dataPaths         map[string]string              // a host path with data of each service, by service name
+	antiAffinityPeers map[string][]antiAffinityPeer  // the services that each service must be kept apart from
+	usedResources     resourcesByNode
 }
 
-// rival is a service with which another cannot share a node, or the value of a node's attribute.
-type rival struct{ service, attribute string }
+// antiAffinityPeer is a service with which another service must not share a node, or the value of a node attribute.
+type antiAffinityPeer struct{ service, attribute string }
 
-// StakesOf returns the stakes of a deployed system; nil if it has none, or its model cannot be read.
+// StakesOf returns the Stakes of a deployed system. It returns nil if the system has no instance on a node that is up, or its model cannot be read.
 func StakesOf(parse config.Parser, s *state.State, system string, voters Voters, now time.Time) *Stakes {
 	in, _ := s.Intent(system, s.Systems.At(system).Intent)
 	m, diags := StoredModel(parse, s, in)
@@ -36,10 +40,10 @@ func StakesOf(parse config.Parser, s *state.State, system string, voters Voters,
 		return nil
 	}
 	x := &Stakes{voters: voters, now: now}
-	return x.gather(composeParsed(s, in, m), (&Plan{System: system}).instancesAfter(s))
+	return x.collectFacts(composeParsed(s, in, m), (&Plan{System: system}).instancesAfter(s))
 }
 
-// Stakes returns those of the system once the plan is carried out and its policies are met; nil if it has none. in has the
+// Stakes returns the system's Stakes as they will be once the plan is carried out and its policies are met, or nil if it has no instances. in has the
 // inputs with which the model m was composed.
 func (p *Plan) Stakes(s *state.State, in state.Intent, m *config.Model, voters Voters, now time.Time) *Stakes {
 	then := *s
@@ -53,7 +57,7 @@ func (p *Plan) Stakes(s *state.State, in state.Intent, m *config.Model, voters V
 		}
 	}
 	x := &Stakes{voters: voters, now: now, planned: true}
-	return x.gather(composeParsed(&then, in, m), instances)
+	return x.collectFacts(composeParsed(&then, in, m), instances)
 }
 
 func (p *Plan) instancesAfter(s *state.State) (all []*state.InstanceSpec) {
@@ -80,16 +84,16 @@ func (p *Plan) instancesAfter(s *state.State) (all []*state.InstanceSpec) {
 	return all
 }
 
-func (x *Stakes) gather(in Compose, instances []*state.InstanceSpec) *Stakes {
+func (x *Stakes) collectFacts(in Compose, instances []*state.InstanceSpec) *Stakes {
 	x.composer = in.composer()
 	x.where = map[string][]string{}
 	x.specs = map[string]*state.InstanceSpec{}
-	x.taken = nodeNeeds{}
+	x.usedResources = resourcesByNode{}
 	for _, r := range instances {
 		if in.State.Nodes.At(r.Node).Down {
 			continue
 		}
-		x.taken.add(r.Node, r.Needs)
+		x.usedResources.add(r.Node, r.Needs)
 		if r.Index == 0 {
 			x.specs[r.Service] = r
 			x.where[r.Service] = append(x.where[r.Service], r.Node)
@@ -98,60 +102,60 @@ func (x *Stakes) gather(in Compose, instances []*state.InstanceSpec) *Stakes {
 	if len(x.specs) == 0 {
 		return nil
 	}
-	if len(x.taken) > 0 {
-		x.taken.addInstances(in.State, func(r *state.Instance) bool { return r.System != in.System })
-		x.taken.addReplicas(in.State, func(string) bool { return true })
+	if len(x.usedResources) > 0 {
+		x.usedResources.addInstances(in.State, func(r *state.Instance) bool { return r.System != in.System })
+		x.usedResources.addReplicas(in.State, func(string) bool { return true })
 	}
 	x.previous = x.where
-	x.chooseVersions()
+	x.chooseServerVersions()
 	x.bind()
-	x.findRivals()
-	x.hosted = map[string][]*config.Service{}
+	x.findAntiAffinityPeers()
+	x.servicesByNode = map[string][]*config.Service{}
 	x.dataPaths = map[string]string{}
 	for _, s := range x.services {
 		if x.specs[s.Name] != nil {
-			x.locate(s)
+			x.recordServiceLocation(s)
 		}
 	}
 	return x
 }
 
-// locate notes the nodes and the path on which a service relies.
-func (x *Stakes) locate(s *config.Service) {
+// recordServiceLocation records the nodes and the host path that a service relies on.
+func (x *Stakes) recordServiceLocation(s *config.Service) {
 	if x.planned && s.Replicates() {
-		x.assumeReplicas(s)
+		x.assumeReplicasInSync(s)
 	}
-	for _, id := range slices.Concat(x.where[s.Name], x.in.State.Replication.At(x.in.component(s)).Nodes()) {
-		x.hosted[id] = append(x.hosted[id], s)
+	for _, id := range slices.Concat(x.where[s.Name], x.in.State.Replication.At(x.in.custodyKeyOf(s)).Nodes()) {
+		x.servicesByNode[id] = append(x.servicesByNode[id], s)
 	}
-	if path := dataPath(s); path != "" {
+	if path := firstWrittenHostPath(s); path != "" {
 		x.dataPaths[s.Name] = x.in.Model.Redact(path)
 	}
 }
 
-// assumeReplicas writes the replicas that a server can get into the plan's own copy of State, as in sync.
-func (x *Stakes) assumeReplicas(s *config.Service) {
-	choice := x.replicasOf(s)
-	ids := choice.filled(choice.now.Nodes())
-	all := state.Replication{Primary: choice.now.Primary}
+// assumeReplicasInSync adds the replicas that a server can get to the plan's private copy of State, marked as in sync.
+func (x *Stakes) assumeReplicasInSync(s *config.Service) {
+	choice := x.replicaPlannerFor(s)
+	ids := choice.fillToReplicaCount(choice.replication.Nodes())
+	all := state.Replication{Primary: choice.replication.Primary}
 	for _, id := range ids[:min(len(ids), s.State.Replicas)] {
 		all.Replicas = append(all.Replicas, state.Replica{Node: id, Status: state.Sync})
 	}
-	x.in.State.Replication = x.in.State.Replication.Set(x.in.component(s), all)
+	x.in.State.Replication = x.in.State.Replication.Set(x.in.custodyKeyOf(s), all)
 }
 
-func (x *Stakes) replicasOf(s *config.Service) *replicaChoice {
-	now := x.in.State.Replication.At(x.in.component(s))
+func (x *Stakes) replicaPlannerFor(s *config.Service) *replicaPlanner {
+	now := x.in.State.Replication.At(x.in.custodyKeyOf(s))
 	now.Primary = x.where[s.Name][0]
-	return &replicaChoice{composer: x.composer, trusted: x.trust(), server: s, now: now, major: majorOf(*x.specs[s.Name]), taken: x.taken, excluded: x.exclusions(s)}
+	return &replicaPlanner{composer: x.composer, trusted: x.trust(), server: s, replication: now, major: query.MajorVersion(*x.specs[s.Name]), taken: x.usedResources, excluded: x.nodeExclusions(s)}
 }
 
-func (x *Stakes) findRivals() {
-	x.rivals = map[string][]rival{}
+func (x *Stakes) findAntiAffinityPeers() {
+	x.antiAffinityPeers = map[string][]antiAffinityPeer{}
 	oppose := func(service string, others []string, attribute string) {
 		for _, other := range others {
-			x.rivals[service] = append(x.rivals[service], rival{other, attribute})
-			x.rivals[other] = append(x.rivals[other], rival{service, attribute})
+			x.antiAffinityPeers[service] = append(x.antiAffinityPeers[service], antiAffinityPeer{other, attribute})
+			x.antiAffinityPeers[other] = append(x.antiAffinityPeers[other], antiAffinityPeer{service, attribute})
 		}
 	}
 	byPort := map[int][]string{}
@@ -159,9 +163,9 @@ func (x *Stakes) findRivals() {
 		for _, rule := range s.Apart {
 			oppose(s.Name, rule.Services, rule.Attribute)
 		}
-		for _, port := range x.portsToPlace(s) {
+		for _, port := range x.fixedPortsForPlacement(s) {
 			canShare := func(other string) bool {
-				return x.canShareNumber(x.fixedPort(s, port), x.fixedPort(x.in.Model.Service(other), port))
+				return x.canSharePortNumber(x.fixedPortReservation(s, port), x.fixedPortReservation(x.in.Model.Service(other), port))
 			}
 			oppose(s.Name, slices.DeleteFunc(slices.Clone(byPort[port]), canShare), "")
 			byPort[port] = append(byPort[port], s.Name)
@@ -173,34 +177,35 @@ func (x *Stakes) policy(s *config.Service) state.StatePolicy {
 	return x.in.State.Policy(x.in.System, s.Name)
 }
 
-// mirror returns the system's mirror; nil if it has none on a node that is up.
-func (x *Stakes) mirror() *config.Service {
+// mirrorService returns the system's mirror, or nil if it has none on a node that is up.
+func (x *Stakes) mirrorService() *config.Service {
 	if disk := x.named[state.MirrorService]; disk != nil && disk.IsMirror() && x.specs[disk.Name] != nil {
 		return disk
 	}
 	return nil
 }
 
-// MirrorNodes returns the ids of the mirror's primary and replica. The latter is "" if there is no such pair.
+// MirrorNodes returns the node ids of the mirror's primary and replica. replica is "" if the mirror has none.
 func (x *Stakes) MirrorNodes() (primary, replica string) {
 	all := x.in.State.Replication.At(state.MirrorKey(x.in.System))
 	return all.Primary, cmp.Or(all.Nodes()...)
 }
 
-// failsOverWith returns the mirror whose files a service uses, or else the service.
+// failsOverWith returns the mirror that stores a service's files, or else the service itself.
 func (x *Stakes) failsOverWith(s *config.Service) *config.Service {
 	if s.Mirrored {
-		return cmp.Or(x.mirror(), s)
+		return cmp.Or(x.mirrorService(), s)
 	}
 	return s
 }
 
-// isStore reports whether a service has data with snapshots, which are not part of a server's.
+// isStore reports whether a service is a volume or database with snapshots of its own, rather than as part of a server.
 func (x *Stakes) isStore(s *config.Service) bool {
-	return isManaged(s) && !s.Carried && !s.IsMirror() && x.specs[s.Name] != nil
+	return query.IsManaged(s) && !s.Carried && !s.IsMirror() && x.specs[s.Name] != nil
 }
 
-// hasUnmanagedData leaves out a container, whose data are those of its guests.
+// hasUnmanagedData reports whether a service has data without snapshots. A server that hosts other services does not count, because the data is
+// theirs.
 func (x *Stakes) hasUnmanagedData(s *config.Service) bool {
 	if s.State == nil || s.State.Managed {
 		return false
@@ -209,8 +214,8 @@ func (x *Stakes) hasUnmanagedData(s *config.Service) bool {
 	return g == nil || !slices.ContainsFunc(g.members, func(guest *config.Service) bool { return guest.Container == s.Name })
 }
 
-// isLeased reports whether a service stops when there is no leader.
-func (x *Stakes) isLeased(s *config.Service) bool {
+// stopsWithoutLeader reports whether a service runs under a lease, and so stops when the cluster has no leader.
+func (x *Stakes) stopsWithoutLeader(s *config.Service) bool {
 	r := x.specs[s.Name]
 	if x.planned {
 		return r.Exclusive && x.leaseTerm(s, x.placedWith(s)) != state.Unlimited
@@ -218,24 +223,96 @@ func (x *Stakes) isLeased(s *config.Service) bool {
 	return state.Leased(x.in.State, state.Instance{InstanceSpec: *r})
 }
 
-// promisedCopy returns how often the policy brings a store's data to another node, or else to a remote; 0 = never.
-func (x *Stakes) promisedCopy(s *config.Service) (every time.Duration, isBackup bool) {
+// promisedCopyInterval returns how often the policy copies a store's data to another node, or else to a backup remote. 0 means never.
+func (x *Stakes) promisedCopyInterval(s *config.Service) (every time.Duration, isBackup bool) {
 	canHold := func(id string) bool {
 		n := x.in.State.Nodes.At(id)
 		return n.Takes() && n.Sick == "" && !slices.Contains(x.where[s.Name], id)
 	}
 	isCopied := x.policy(s).Copies > 1 && slices.ContainsFunc(x.nodes, canHold)
-	if holder := SecondHolder(x.in.State, x.in.System, s.Name); holder != "" && canHold(holder) {
+	if holder := snapshots.SecondHolder(x.in.State, x.in.System, s.Name); holder != "" && canHold(holder) {
 		isCopied = true
 	}
-	_, isBackedUp := backedUpSince(x.in.State, x.in.System, s.Name)
+	_, isBackedUp := snapshots.BackedUpSince(x.in.State, x.in.System, s.Name)
 	switch archives := types.Of(s.Type).Archives; {
 	case !isCopied && !isBackedUp:
 		return 0, false
 	case archives && isCopied:
 		return ArchiveEvery, false
 	case archives:
-		return ArchiveEvery + walGathering, true
+		return ArchiveEvery + snapshots.WALBatchWindow, true
 	}
-	return SnapshotInterval(x.in.State, x.in.System, s.Name), !isCopied
+	return snapshots.SnapshotInterval(x.in.State, x.in.System, s.Name), !isCopied
+}
+
+// StoresBeforeUpdate returns the State after a plan, and the running instances whose data gets an automatic snapshot first. It omits instances that
+// move, and servers that archive their WAL, which need no pause.
+func (p Plan) StoresBeforeUpdate(s *state.State, d Draft) (then *state.State, running []state.Instance) {
+	hasData := func(r state.Instance) bool { return r.Managed }
+	if len(p.Added) == 0 || !slices.ContainsFunc(s.SystemInstances(p.System), hasData) {
+		return s, nil
+	}
+	d.ID = "forecast"
+	then, _ = state.Apply(s, s.Index+1, p.Commands(d))
+	if then.Systems.At(p.System).Generation == p.Base { // Apply has rejected the plan, and will reject the real deployment too.
+		return s, nil
+	}
+	return then, instancesSnapshottedBeforeUpdate(then, p.System)
+}
+
+func instancesSnapshottedBeforeUpdate(s *state.State, system string) (running []state.Instance) {
+	g, _ := s.Generation(system, s.Systems.At(system).Generation)
+	endangered := map[string]bool{}
+	for _, key := range g.Added {
+		for _, store := range timelines.StoresSavedBefore(s, s.Specs.At(key)) {
+			endangered[store.CustodyKey()] = true
+		}
+	}
+	for _, r := range s.SystemInstances(system) {
+		held := s.Custody.At(r.CustodyKey())
+		staysHere := held.Node == r.Node && !s.Nodes.At(r.Node).Down && !state.MustMove(s, r.InstanceSpec)
+		wantsOne := (!s.Policy(system, r.Service).NotAtUpgrade || held.LeavesTimeline()) && !types.Of(r.Spec.Type).Archives
+		if endangered[r.CustodyKey()] && r.Managed && r.Phase == state.Active && staysHere && wantsOne {
+			running = append(running, r)
+		}
+	}
+	return running
+}
+
+// Disagreements warns of each server or mirror that would fail over with all its writes, while another store of its application would go back to a
+// snapshot. source is the source of the model.
+func (x *Stakes) Disagreements(source state.Source) (warnings []string) {
+	stores := query.FilterServices(x.services, x.isStore)
+	hasHeir := func(s *config.Service) bool {
+		return (s.Replicates() || s.OnMirror()) && state.Heir(x.in.State, x.in.custodyKeyOf(s)).HasAll()
+	}
+	servers := query.FilterServices(x.services, func(s *config.Service) bool { return s.Replicates() && x.specs[s.Name] != nil && hasHeir(s) })
+	if len(servers) == 0 {
+		return nil
+	}
+	goBack := query.FilterServices(stores, func(s *config.Service) bool {
+		every, _ := x.promisedCopyInterval(s)
+		return !hasHeir(s) && (every > 0 || x.policy(s).Copies > 1)
+	})
+	joined := func(s *config.Service) []*config.Service {
+		next := slices.Clone(x.clientsOf(s.Name))
+		for _, name := range query.LinkedServices(s) {
+			next = append(next, cmp.Or(x.named[name], s)) // the linked service may be undeployed
+		}
+		return next
+	}
+	for _, server := range servers {
+		names := query.ServiceNames(goBack)
+		if !query.IsComposeProject(source) {
+			names = query.Intersect(names, query.ServiceNames(reachableServices([]*config.Service{server}, map[string]bool{}, joined)))
+		}
+		if len(names) > 0 && server.IsMirror() {
+			warnings = append(warnings, fmt.Sprintf("if a node dies, the mirror fails over without losing a write, but %s would go back in time to a snapshot: "+
+				"one part of the data may then refer to files or records that the other part lacks. Use a mirror or replicas for all of the data", query.ShortList(names)))
+		} else if len(names) > 0 {
+			warnings = append(warnings, fmt.Sprintf("if a node dies, %s fails over without losing a commit, but %s would go back in time to a snapshot: "+
+				"database rows may then refer to files or records that no longer exist. More frequent snapshots (the setting every) narrow the gap", server.Name, query.ShortList(names)))
+		}
+	}
+	return warnings
 }

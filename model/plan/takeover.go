@@ -6,32 +6,16 @@ import (
 	"slices"
 	"time"
 
+	"github.com/isonomia-mesh/isonomia/model/plan/internal/query"
+	"github.com/isonomia-mesh/isonomia/model/plan/internal/snapshots"
 	"github.com/isonomia-mesh/isonomia/model/state"
 )
-
-// DefaultTakeOver is how long a node must have been fenced before another node continues from a copy of its state. It
-// is longer than a reboot takes.
-const DefaultTakeOver = 2 * time.Minute
-
-// DefaultPromotion is how long a primary's node must have been down before a replica is promoted.
-const DefaultPromotion = 10 * time.Second
 
 // promoteAfter returns how long a primary's node must have been fenced before a promotion. That loses nothing, so the
 // time until the fence counts towards the policy's wait.
 func promoteAfter(p state.StatePolicy) time.Duration {
 	const untilFence, least = 7 * time.Second, 100 * time.Millisecond
 	return max(cmp.Or(p.TakeOver, DefaultPromotion)-untilFence, least)
-}
-
-// takeOverAfter returns how long a node must have been fenced before the policy allows a takeover; ok is false for never.
-func takeOverAfter(p state.StatePolicy) (wait time.Duration, ok bool) {
-	switch {
-	case p.TakeOver > 0:
-		return p.TakeOver, true
-	case p.TakeOver == 0 && p.Every > 0 && p.Copies > 1:
-		return DefaultTakeOver, true
-	}
-	return 0, false
 }
 
 // mayLose returns the greatest age of a snapshot for an automatic takeover, if the policy has a schedule. It allows for
@@ -50,12 +34,12 @@ func TakeOverOf(s *state.State, key string, now time.Time) (cmd state.TakeOver, 
 	}
 	isUsable := func(x state.Copy) bool {
 		policy := s.PolicyOf(x.Component)
-		own, ever := takeOverAfter(policy)
+		own, ever := snapshots.TakeOverDelay(policy)
 		isRecent := policy.Every == 0 || now.Sub(x.At) <= mayLose(policy, own)
 		return ever && isRecent && loadsUnasked(policy)(x)
 	}
 	best, _ := s.Copies(key).Best(loadsUnasked(s.PolicyOf(key)))
-	for _, mate := range StoresOf(s, cmd.System, cmd.Service) {
+	for _, mate := range query.StoresOf(s, cmd.System, cmd.Service) {
 		isBeside := mate.Service != cmd.Service && !mate.Replicates && s.Custody.At(mate.CustodyKey()).Node == cmd.Node
 		if !isBeside || !mustComeAlong(s, mate) {
 			continue
@@ -76,7 +60,7 @@ func mustComeAlong(s *state.State, r state.Instance) bool {
 	if s.PolicyOf(r.CustodyKey()).SecondCopy {
 		return true
 	}
-	return IsComposeProject(in.Source) && takesOverBySchedule(s, r)
+	return query.IsComposeProject(in.Source) && snapshots.TakesOverBySchedule(s, r)
 }
 
 func takeOverAlone(s *state.State, key string, now time.Time) (cmd state.TakeOver, wait time.Duration, why string) {
@@ -85,7 +69,7 @@ func takeOverAlone(s *state.State, key string, now time.Time) (cmd state.TakeOve
 	holder := cmp.Or(c.Node, c.From)
 	n, member := s.Nodes.Get(holder)
 	policy := s.Policy(system, service)
-	wait, ever := takeOverAfter(policy)
+	wait, ever := snapshots.TakeOverDelay(policy)
 	switch {
 	case !member || !n.Down:
 		return cmd, 0, "a failover needs a node that is marked down, and the service's node is up"
@@ -106,7 +90,7 @@ func takeOverAlone(s *state.State, key string, now time.Time) (cmd state.TakeOve
 	case state.BindingTerm(s, state.LeaseKey(system, service), holder) == state.Unlimited:
 		return cmd, 0, "the service runs without a lease (a time-limited permission to run), so it may still be running on the unreachable node" + byHand(s, key, holder)
 	}
-	if path := pathHolder(s, system, service, holder); path != "" {
+	if path := hostPathTyingService(s, system, service, holder); path != "" {
 		return cmd, 0, "the service, or another that must share its node, needs the host path " + path + ", which exists only on the node that is down"
 	}
 	copies := s.Copies(key)
@@ -146,28 +130,7 @@ func byHand(s *state.State, key, holder string) string {
 	return "; to fail over by hand: isonomia restore " + service + " --take-over"
 }
 
-// GoesOnFrom returns a text that says from which snapshot a service continues, and that later writes are on the given node only.
-func GoesOnFrom(s *state.State, snap state.Snapshot, node string) string {
-	if node == "" {
-		return fmt.Sprintf("its state goes on from snapshot %d of the backup, of %s", snap.Generation, snap.At.UTC().Format(time.RFC3339))
-	}
-	if s.Nodes.At(node).Saved[snap.CustodyKey()] == snap.Key() {
-		return fmt.Sprintf("the service continues from snapshot %d, which contains all writes up to the shutdown of %s", snap.Generation, s.NodeName(node))
-	}
-	return fmt.Sprintf("its state goes on from snapshot %d, of %s: what was written after that is on %s only",
-		snap.Generation, snap.At.UTC().Format(time.RFC3339), s.NodeName(node))
-}
-
 // loadsUnasked accepts the copies for an automatic take-over. A backup counts only where a schedule limits its age.
 func loadsUnasked(p state.StatePolicy) func(state.Copy) bool {
 	return func(x state.Copy) bool { return x.Loads() && (x.Kind != state.CopyBackup || p.Every > 0) }
-}
-
-// SavesAtShutdown reports whether another node could go on from a snapshot that r's node takes as it shuts down, and would
-// otherwise lack writes.
-func SavesAtShutdown(s *state.State, r state.Instance) bool {
-	isCopied := s.Policy(r.System, r.Service).Copies > 1 || hasSecondCopy(s, r)
-	held := s.Custody.At(r.CustodyKey())
-	hasOwnFiles := r.HasSnapshots() && r.Server() == "" && held.IsWith(r.InstanceSpec)
-	return isCopied && hasOwnFiles && !state.Heir(s, r.CustodyKey()).HasAll()
 }

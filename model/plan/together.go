@@ -4,65 +4,67 @@ import (
 	"slices"
 
 	"github.com/isonomia-mesh/isonomia/model/config"
+	"github.com/isonomia-mesh/isonomia/model/plan/internal/query"
 	"github.com/isonomia-mesh/isonomia/model/plan/placement"
 	"github.com/isonomia-mesh/isonomia/model/rights"
 	"github.com/isonomia-mesh/isonomia/model/state"
 	"github.com/isonomia-mesh/isonomia/model/types"
 )
 
-// Each node with data that cannot fail over is one more way for their application to be down. So those data and their
-// users prefer one node. That decides only where a service goes that needs a node: it moves none.
+// Each node with data that cannot fail over is another single point of failure for its application. So such data and the services that use it prefer
+// to share one node. This only affects services that need a node; it moves none.
 
-// maxTogether is how many units of a model one machine is trusted to carry. A Compose project was written for one.
-const maxTogether = 32
+// maxUnitsKeptTogether is the most placement units of an HCL model to keep on one node. A Compose project has no limit: it was written for one
+// machine.
+const maxUnitsKeptTogether = 32
 
-// poseApplications says which units should share a node.
-func (l *layout) poseApplications() {
+// addApplicationAffinity tells the solver which placement units should share a node, because they belong to one application.
+func (l *layout) addApplicationAffinity() {
 	if l.in.State.Version < state.ApplicationVersion || l.in.Model.Distribution.HasStrategy {
 		return
 	}
-	if !slices.ContainsFunc(l.services, l.cannotFailOver) {
+	if !slices.ContainsFunc(l.services, l.hasDataWithoutFailover) {
 		return
 	}
-	if l.isComposeProject() { // its containers find each other without depends_on
-		l.poseTogether(l.singleUnits(l.services))
+	if l.isComposeProject() { // The containers of a Compose project can use each other without depends_on, so keep all of them together.
+		l.preferOneNode(l.singleNodeUnits(l.services))
 		return
 	}
-	for _, services := range l.dataWithUsers() {
-		if units := l.singleUnits(services); len(units) <= maxTogether {
-			l.poseTogether(units)
+	for _, services := range l.applicationsWithoutFailover() {
+		if units := l.singleNodeUnits(services); len(units) <= maxUnitsKeptTogether {
+			l.preferOneNode(units)
 		}
 	}
 }
 
 func (c *composer) isComposeProject() bool {
-	return slices.ContainsFunc(c.services, func(s *config.Service) bool { return s.Range.Filename == composeModel })
+	return slices.ContainsFunc(c.services, func(s *config.Service) bool { return s.Range.Filename == query.ComposeModelFile })
 }
 
-// cannotFailOver reports whether a service has data that wait for a dead node, or go back in time.
-func (c *composer) cannotFailOver(s *config.Service) bool {
-	writesPath := slices.ContainsFunc(localMounts(s), func(m rights.Mount) bool { return !m.ReadOnly })
-	return hasOneNode(s) && (isManaged(s) || writesPath) && !c.failsOver(s)
+// hasDataWithoutFailover reports whether a node failure would make a service's data unavailable, or set it back to a snapshot.
+func (c *composer) hasDataWithoutFailover(s *config.Service) bool {
+	writesPath := slices.ContainsFunc(nodeSpecificMounts(s), func(m rights.Mount) bool { return !m.ReadOnly })
+	return runsOnOneNode(s) && (query.IsManaged(s) || writesPath) && !c.failsOverToReplica(s)
 }
 
-// failsOver reports whether a service is a server whose replica takes its place, or a database in one.
-func (c *composer) failsOver(s *config.Service) bool {
+// failsOverToReplica reports whether a service is a server with automatic failover to a replica, or a database in such a server.
+func (c *composer) failsOverToReplica(s *config.Service) bool {
 	if server := c.named[s.Container]; server != nil {
 		s = server
 	}
 	return s.State != nil && s.State.FailsOver()
 }
 
-func hasOneNode(s *config.Service) bool { return s.Instances == 1 && !s.All }
+func runsOnOneNode(s *config.Service) bool { return s.Instances == 1 && !s.All }
 
-// dataWithUsers returns, for each application of a model, the data that cannot fail over and all that needs them.
-func (c *composer) dataWithUsers() (applications [][]*config.Service) {
-	data := slices.DeleteFunc(slices.Clone(c.services), func(s *config.Service) bool { return !c.cannotFailOver(s) })
+// applicationsWithoutFailover returns, for each application of a model, the services whose data cannot fail over and all services that need them.
+func (c *composer) applicationsWithoutFailover() (applications [][]*config.Service) {
+	data := slices.DeleteFunc(slices.Clone(c.services), func(s *config.Service) bool { return !c.hasDataWithoutFailover(s) })
 	needsData := map[string]bool{}
-	reachable(data, needsData, func(s *config.Service) []*config.Service { return c.usersOf(s.Name) })
+	reachableServices(data, needsData, func(s *config.Service) []*config.Service { return c.clientsOf(s.Name) })
 	joined := func(s *config.Service) []*config.Service {
-		next := slices.Concat(c.usersOf(s.Name), c.placedWith(s))
-		for _, name := range linked(s) {
+		next := slices.Concat(c.clientsOf(s.Name), c.placedWith(s))
+		for _, name := range query.LinkedServices(s) {
 			if needsData[name] {
 				next = append(next, c.named[name])
 			}
@@ -72,14 +74,15 @@ func (c *composer) dataWithUsers() (applications [][]*config.Service) {
 	seen := map[string]bool{}
 	for _, s := range data {
 		if !seen[s.Name] {
-			applications = append(applications, reachable([]*config.Service{s}, seen, joined))
+			applications = append(applications, reachableServices([]*config.Service{s}, seen, joined))
 		}
 	}
 	return applications
 }
 
-// reachable returns the services that next leads to, with those it starts from. It skips the seen ones, and adds to them.
-func reachable(from []*config.Service, seen map[string]bool, next func(*config.Service) []*config.Service) (found []*config.Service) {
+// reachableServices returns the services in from, and all that repeated calls of next lead to. It skips the services in seen, and adds the others to
+// seen.
+func reachableServices(from []*config.Service, seen map[string]bool, next func(*config.Service) []*config.Service) (found []*config.Service) {
 	for open := slices.Clone(from); len(open) > 0; open = open[1:] {
 		if s := open[0]; !seen[s.Name] {
 			seen[s.Name] = true
@@ -90,10 +93,10 @@ func reachable(from []*config.Service, seen map[string]bool, next func(*config.S
 	return found
 }
 
-// singleUnits returns the units of services, but for those that are on several nodes by instances or replicas.
-func (l *layout) singleUnits(services []*config.Service) (units []int) {
+// singleNodeUnits returns the placement units of services, except those that span several nodes with their instances or replicas.
+func (l *layout) singleNodeUnits(services []*config.Service) (units []int) {
 	for _, s := range services {
-		if hasOneNode(s) && !l.failsOver(s) {
+		if runsOnOneNode(s) && !l.failsOverToReplica(s) {
 			units = append(units, l.unitOf[s.Name])
 		}
 	}
@@ -101,8 +104,8 @@ func (l *layout) singleUnits(services []*config.Service) (units []int) {
 	return slices.Compact(units)
 }
 
-// poseTogether asks for one node, unless that would make two services want one fixed port there.
-func (l *layout) poseTogether(units []int) {
+// preferOneNode asks the solver to put placement units on one node. It leaves out a unit whose fixed port would conflict with another's.
+func (l *layout) preferOneNode(units []int) {
 	var set, ports []int
 	for _, i := range units {
 		own := l.units[i].fixedPorts()
@@ -112,7 +115,7 @@ func (l *layout) poseTogether(units []int) {
 		set = append(set, i)
 		ports = append(ports, own...)
 		for k, id := range l.nodes {
-			isTaken := func(s *config.Service) bool { return l.takenPort(s, fixedPorts(s), id) != "" }
+			isTaken := func(s *config.Service) bool { return l.describePortHolder(s, fixedPorts(s), id) != "" }
 			if len(own) > 0 && slices.ContainsFunc(l.units[i].services, isTaken) {
 				l.problem.Items[i].Avoided = append(l.problem.Items[i].Avoided, k)
 			}
@@ -130,9 +133,9 @@ func (u unit) fixedPorts() (numbers []int) {
 	return numbers
 }
 
-// reuniteRecovered forgets the former node of an application that comes from a backup, if that node's heir takes only a
-// part of it. Nothing runs yet, so another node costs no move.
-func (l *layout) reuniteRecovered(units []int) {
+// keepRecoveredApplicationsTogether drops the node preference of a recovered application if the replacement of its former node can take only a part
+// of it. Nothing runs yet, so choosing another node moves nothing.
+func (l *layout) keepRecoveredApplicationsTogether(units []int) {
 	isRecovery := l.in.Prefer != nil && len(l.existing) == 0
 	if !isRecovery || len(l.problem.Together) == 0 {
 		return

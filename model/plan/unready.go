@@ -29,5 +29,5 @@ func DeadlineWithSetUp(s *state.State, r *state.Instance, usual time.Duration) t
 	if usual < UnreadyAfter || !s.MayBeUnready(r) || !r.IsUnready() && !s.HoldsUpDependents(r) {
 		return usual
 	}
-	return UnreadyAfter + max(usual, setupPatience)
+	return UnreadyAfter + max(usual, firstSetupTimeout)
 }

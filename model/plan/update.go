@@ -82,25 +82,6 @@ func withStopRule(u state.Update, s *config.Service, version int) *state.Update 
 	return &u
 }
 
-// stopRule records a change of the lock or of the drain time of an instance that stays.
-func (p *Plan) stopRule(old *state.Update, r state.InstanceSpec) {
-	u := r.Update
-	if old == nil || u == nil {
-		return
-	}
-	var reasons []string
-	if !slices.Equal(old.Lock, u.Lock) || !slices.Equal(old.Unlock, u.Unlock) || old.LockFor != u.LockFor {
-		reasons = append(reasons, "its lock settings (for the commands that can delay an update) changed")
-	}
-	if old.Drain != u.Drain {
-		reasons = append(reasons, "its drain time (for open connections to finish) changed")
-	}
-	if len(reasons) > 0 {
-		p.StopRules = append(p.StopRules, state.StopRule{Instance: r.Key, Drain: u.Drain, Lock: u.Lock, Unlock: u.Unlock, LockFor: u.LockFor})
-		p.Changes = append(p.Changes, Change{Action: ActChange, Service: r.Service, Node: r.Node, Index: r.ShownIndex(), Reasons: reasons})
-	}
-}
-
 // placeOf returns the entry of DependsOn for dependency d. For a process it is the place, because a successor there has the same address.
 func placeOf(d state.InstanceSpec) string {
 	if d.Spec.Type == types.Process {
@@ -116,7 +97,7 @@ func (c *composer) float(s *config.Service, r *state.InstanceSpec) {
 		r.Spec.Floating = len(s.Ports) > 0 && r.Spec.Launch.Container.HasGateway()
 		return
 	}
-	if len(s.Ports) == 0 || s.Run == nil || slices.ContainsFunc(s.Ports, func(p *config.Port) bool { return p.Bound }) || c.bindsItself(*r) {
+	if len(s.Ports) == 0 || s.Run == nil || slices.ContainsFunc(s.Ports, func(p *config.Port) bool { return p.Bound }) || c.mustBindOwnPorts(*r) {
 		return
 	}
 	sc := c.scope(s, r.Node)

@@ -11,49 +11,49 @@ import (
 	"github.com/isonomia-mesh/isonomia/model/types"
 )
 
-// This file decides which dependents get virtual addresses, and which of them keep running in a move.
+// This file decides which services reach a dependency at its virtual address, and which of them keep running when the dependency moves.
 
-// redirects reports whether virtual addresses work for the programs on a node.
-func (c *composer) redirects(node string) bool {
+// supportsVirtualAddresses reports whether a node can redirect its programs' connections to virtual addresses.
+func (c *composer) supportsVirtualAddresses(node string) bool {
 	return c.in.State.Version >= state.NetworkVersion && c.in.State.Nodes.At(node).Redirects()
 }
 
-// listener returns the service at whose ports clients reach t: its server for a hosted database, else t itself.
-func listener(named map[string]*config.Service, t *config.Service) *config.Service {
+// listeningService returns the service at whose ports clients reach t: the server of a hosted database, or else t itself.
+func listeningService(named map[string]*config.Service, t *config.Service) *config.Service {
 	if server := named[t.Container]; server != nil && types.Of(t.Type).HasLogin() {
 		return server
 	}
 	return t
 }
 
-// takesAnyInstance reports whether s is a program that does not care on which node it reaches t. Members of one group do
-// care: the path of PostgreSQL's socket, for one, has the real port in it.
-func (c *composer) takesAnyInstance(s *config.Service, alias string, t *config.Service) bool {
+// acceptsAnyInstance reports whether s is a program that does not care on which node it reaches its dependency t. Services that must share a node do
+// care: for example, the path of PostgreSQL's socket contains the real port.
+func (c *composer) acceptsAnyInstance(s *config.Service, alias string, t *config.Service) bool {
 	if t == nil || !types.Runs(s.Type) {
 		return false
 	}
 	together := s == t || c.bound[s.Name] != nil && c.bound[s.Name] == c.bound[t.Name]
-	return !together && listener(c.named, t).Listens() && !s.ReadsAny(alias, "all", "node", "id")
+	return !together && listeningService(c.named, t).Listens() && !s.ReadsAny(alias, "all", "node", "id")
 }
 
-// isVirtual reports whether dep.ALIAS of s on a node has the virtual address of t. That of a public service stays real,
-// because models hand it to outsiders. A server that can fail over has no real address that lasts.
-func (c *composer) isVirtual(s *config.Service, node, alias string, t *config.Service) bool {
-	if t == nil || !c.redirects(node) {
+// usesVirtualAddress reports whether dep.ALIAS of s on a node has the virtual address of t. A public service keeps its real address, because models
+// pass it to outsiders. A server that can fail over has no stable real address.
+func (c *composer) usesVirtualAddress(s *config.Service, node, alias string, t *config.Service) bool {
+	if t == nil || !c.supportsVirtualAddresses(node) {
 		return false
 	}
-	if l := listener(c.named, t); !c.onlyByName(s, l) && (!l.HasClosedPort() && !l.Replicates() || !c.takesAnyInstance(s, alias, t)) {
+	if l := listeningService(c.named, t); !c.isReachableOnlyByName(s, l) && (!l.HasClosedPort() && !l.Replicates() || !c.acceptsAnyInstance(s, alias, t)) {
 		return false
 	}
-	return t.Listens() || len(c.where[t.Name]) > 0 && !slices.ContainsFunc(c.where[t.Name], func(id string) bool { return c.hostedPort(t, id) == 0 })
+	return t.Listens() || len(c.where[t.Name]) > 0 && !slices.ContainsFunc(c.where[t.Name], func(id string) bool { return c.hostedDatabasePort(t, id) == 0 })
 }
 
-// onlyByName reports whether the real host of t would not lead s there. A container has a loopback device of its own, and its
-// undeclared ports are not at its node's host.
-func (c *composer) onlyByName(s, t *config.Service) bool {
+// isReachableOnlyByName reports whether s could not reach t at t's real host. A container has its own loopback device, and its undeclared ports are
+// not available at its node's address.
+func (c *composer) isReachableOnlyByName(s, t *config.Service) bool {
 	onLoopback := func(node string) bool {
 		host := c.in.State.Nodes.At(node).Host
-		address, _ := netip.ParseAddr(host) // invalid for a name
+		address, _ := netip.ParseAddr(host) // invalid for a host name
 		return host == "localhost" || address.IsLoopback()
 	}
 	return t.Listens() && (len(t.Ports) == 0 && types.Runs(s.Type) || s.IsContainer() && slices.ContainsFunc(c.where[t.Name], onLoopback))
@@ -68,15 +68,15 @@ func (c *composer) virtualPorts(t *config.Service, node string) map[string]int {
 	return spec.Ports
 }
 
-// hostedPort returns the virtual port of a hosted database; 0 if its settings name no port of its server.
-func (c *composer) hostedPort(t *config.Service, node string) int {
-	server := listener(c.named, t)
+// hostedDatabasePort returns the virtual port of a hosted database, or 0 if its settings name no port of its server.
+func (c *composer) hostedDatabasePort(t *config.Service, node string) int {
+	server := listeningService(c.named, t)
 	ports, _ := c.portNumbers(server, node)
-	return c.virtualPorts(server, node)[serverPort(t.Type, c.settings(t, node), ports)]
+	return c.virtualPorts(server, node)[serverPortName(t.Type, c.settings(t, node), ports)]
 }
 
-// serverPort returns which of a server's ports the settings of a database name; "" if none.
-func serverPort(typ string, settings map[string]string, ports map[string]int) string {
+// serverPortName returns the name of the server's port that a database's settings refer to, or "" if there is none.
+func serverPortName(typ string, settings map[string]string, ports map[string]int) string {
 	for _, name := range state.SortedKeys(ports) {
 		if strconv.Itoa(ports[name]) == types.Of(typ).Port(settings) {
 			return name
@@ -85,14 +85,14 @@ func serverPort(typ string, settings map[string]string, ports map[string]int) st
 	return ""
 }
 
-// Hosted returns a database inside a server service as its clients see it: with the server's port as its own.
+// Hosted returns a database that lives in a server service as its clients see it, with the server's port as its own.
 func Hosted(s *state.State, r state.InstanceSpec) (_ state.InstanceSpec, ok bool) {
 	if r.Guest == "" || !types.Of(r.Spec.Type).HasLogin() {
 		return r, false
 	}
 	for _, on := range r.DependsOn {
 		server := s.Specs.At(on)
-		port := serverPort(r.Spec.Type, r.Spec.Settings, server.Spec.Ports)
+		port := serverPortName(r.Spec.Type, r.Spec.Settings, server.Spec.Ports)
 		if server.Service != r.Guest || port == "" {
 			continue
 		}
@@ -106,22 +106,22 @@ func Hosted(s *state.State, r state.InstanceSpec) (_ state.InstanceSpec, ok bool
 	return r, false
 }
 
-// virtualScope returns d, the instance of a dependency on a node, at its service's virtual address.
-func (c *composer) virtualScope(s *config.Service, alias string, d config.DepScope, node string) *config.DepScope {
+// withVirtualAddress returns the values of the dependency d, an instance on a node, with its service's virtual address instead of the real one.
+func (c *composer) withVirtualAddress(s *config.Service, alias string, d config.DepScope, node string) *config.DepScope {
 	t := c.named[d.Service]
 	d.Host, d.Outputs = state.VirtualAddress(state.FullName(c.in.System, t.Name)).String(), maps.Clone(d.Outputs)
 	if t.Listens() {
 		d.Ports = c.virtualPorts(t, node)
-		c.addConnection(s, alias, d, node)
+		c.addConnectionOutputs(s, alias, d, node)
 		return &d
 	}
-	typ, port := types.Of(t.Type), strconv.Itoa(c.hostedPort(t, node))
+	typ, port := types.Of(t.Type), strconv.Itoa(c.hostedDatabasePort(t, node))
 	settings := maps.Clone(c.settings(t, node))
 	settings[types.PostgreSQLPort.String()], settings[types.MySQLPort.String()] = port, port
 	d.Outputs[types.LoginURL] = typ.URL(t.Name, s.Name, d.Host, state.SecretPlaceholder(state.LoginSecret(t.Name, s.Name)), settings)
 	if d.Outputs[types.ReadURL] != "" {
 		if t.Carried {
-			settings[types.PostgreSQLPort.String()] = strconv.Itoa(types.ReadPort(c.hostedPort(t, node)))
+			settings[types.PostgreSQLPort.String()] = strconv.Itoa(types.ReadPort(c.hostedDatabasePort(t, node)))
 		}
 		d.Outputs[types.ReadURL] = typ.URL(t.Name, s.Name, d.Host, state.SecretPlaceholder(state.LoginSecret(t.Name, s.Name)), settings)
 	}
@@ -131,19 +131,19 @@ func (c *composer) virtualScope(s *config.Service, alias string, d config.DepSco
 	return &d
 }
 
-// isFenced reports whether t takes no writes from s once its final snapshot begins. A program has ended by then. The server
-// of a hosted database has not, and is only sure to shut out the logins that the cluster made.
-func isFenced(s *config.Service, alias string, t *config.Service) bool {
+// rejectsWritesDuringMove reports whether t accepts no writes from s once t's final snapshot before a move begins. A program has exited by then. The
+// server of a hosted database has not, and is only certain to lock out the logins that the cluster created.
+func rejectsWritesDuringMove(s *config.Service, alias string, t *config.Service) bool {
 	return t.Listens() || s.ReadsAny(alias, types.LoginURL, types.ReadURL, types.LoginPassword)
 }
 
-// followed returns the dependencies of s on a node that it reaches wherever they are, sorted.
-func (c *composer) followed(s *config.Service, node string) (services []string) {
+// followableDependencies returns the sorted dependencies that s on a node can reach wherever they run, so that s need not restart when they move.
+func (c *composer) followableDependencies(s *config.Service, node string) (services []string) {
 	tied := map[string]bool{}
 	for alias, name := range s.DependsOn {
 		t := c.named[name]
-		tied[name] = tied[name] || !c.takesAnyInstance(s, alias, t) || !isFenced(s, alias, t) ||
-			(s.ReadsAddress(alias) || !t.Listens()) && !c.isVirtual(s, node, alias, t)
+		tied[name] = tied[name] || !c.acceptsAnyInstance(s, alias, t) || !rejectsWritesDuringMove(s, alias, t) ||
+			(s.ReadsAddress(alias) || !t.Listens()) && !c.usesVirtualAddress(s, node, alias, t)
 	}
 	for _, name := range state.SortedKeys(tied) {
 		if !tied[name] {
@@ -153,17 +153,17 @@ func (c *composer) followed(s *config.Service, node string) (services []string) 
 	return services
 }
 
-// follow lets a process follow the dependencies that it can. A scheduled run does not, because a move would cut it off
-// halfway. No instance restarts only to begin or to cease following.
-func (c *composer) follow(s *config.Service, r *state.InstanceSpec, deps []state.InstanceSpec) {
+// followDependencies lets a process keep running when its followable dependencies move. A scheduled run does not, because a move would cut it off
+// halfway. No instance restarts only to start or stop following.
+func (c *composer) followDependencies(s *config.Service, r *state.InstanceSpec, deps []state.InstanceSpec) {
 	if c.in.State.Version < state.NetworkVersion || r.Update == nil || len(deps) == 0 {
 		return
 	}
 	follower := *r
-	if follower.Follows = c.followed(s, r.Node); len(follower.Follows) == 0 {
+	if follower.Follows = c.followableDependencies(s, r.Node); len(follower.Follows) == 0 {
 		return
 	}
-	deps = c.followCarriers(&follower, deps)
+	deps = c.addServerDependencies(&follower, deps)
 	follower.DependsOn = namesOf(deps, func(d state.InstanceSpec) string {
 		if slices.Contains(follower.Follows, d.Service) {
 			return d.Place()
@@ -171,27 +171,27 @@ func (c *composer) follow(s *config.Service, r *state.InstanceSpec, deps []state
 		return dependencyEntry(s, d)
 	})
 	wanted, other := follower, *r
-	if !c.redirects(r.Node) || r.IsJob() {
+	if !c.supportsVirtualAddresses(r.Node) || r.IsJob() {
 		wanted, other = other, wanted
 	}
-	if *r = wanted; c.same(other) != nil {
-		if old := c.same(wanted); old == nil || old.Obsolete {
+	if *r = wanted; c.identicalInstance(other) != nil {
+		if old := c.identicalInstance(wanted); old == nil || old.Obsolete {
 			*r = other
 		}
 	}
 }
 
-// same returns the instance in State that r is; nil if r is new.
-func (c *composer) same(r state.InstanceSpec) *state.Instance {
+// identicalInstance returns the instance in State that is identical to r, or nil if r is new.
+func (c *composer) identicalInstance(r state.InstanceSpec) *state.Instance {
 	if !slices.ContainsFunc(c.existing[serviceOn{r.Service, r.Node}], func(old *state.Instance) bool { return slices.Equal(old.Follows, r.Follows) }) {
-		return nil // without the cost of a key
+		return nil // this shortcut avoids the cost of hashing a key
 	}
 	return c.in.State.Instances.Ref(c.key(r))
 }
 
-// refollow points the followers among the instances of an earlier generation at the places in that generation. Later ones
-// may have rewired them.
-func refollow(s *state.State, m *config.Model, instances []state.InstanceSpec) {
+// resetFollowedDependencies points the instances of an earlier generation at the places that their followed dependencies had in that generation.
+// Later generations may have changed these entries.
+func resetFollowedDependencies(s *state.State, m *config.Model, instances []state.InstanceSpec) {
 	c := &composer{in: Compose{State: s, Model: m}, where: map[string][]string{}}
 	c.lookUpNodes()
 	places := map[serviceOn]string{}
@@ -211,18 +211,18 @@ func refollow(s *state.State, m *config.Model, instances []state.InstanceSpec) {
 	}
 }
 
-// tellPublicMoves warns if r restarts for the new address of a dependency, and would not if that had a closed port.
-func (c *composer) tellPublicMoves(s *config.Service, r state.InstanceSpec) {
-	old := c.current(s.Name, r.Node)
-	if old == nil || old.Key == r.Key || r.Index > 0 || r.Update == nil || r.IsJob() || old.Spec.Package != r.Spec.Package || !c.redirects(r.Node) {
+// warnOfRestartForPublicAddress warns if r restarts because a dependency gets a new address, which a closed port would have avoided.
+func (c *composer) warnOfRestartForPublicAddress(s *config.Service, r state.InstanceSpec) {
+	old := c.currentInstance(s.Name, r.Node)
+	if old == nil || old.Key == r.Key || r.Index > 0 || r.Update == nil || r.IsJob() || old.Spec.Package != r.Spec.Package || !c.supportsVirtualAddresses(r.Node) {
 		return
 	}
-	for alias, t := range addressed(c.named, s) {
+	for alias, t := range servicesAddressedBy(c.named, s) {
 		moves := func(node string) bool {
-			was := c.current(t.Name, node)
+			was := c.currentInstance(t.Name, node)
 			return was != nil && !slices.Contains(c.where[t.Name], node) && (!was.Managed || was.Spec.Timeline == c.in.timeline(t.Name, t.Type))
 		}
-		if l := listener(c.named, t); !l.HasClosedPort() && !l.Replicates() && !c.onlyByName(s, l) && c.takesAnyInstance(s, alias, t) && isFenced(s, alias, t) && slices.ContainsFunc(c.previous[t.Name], moves) {
+		if l := listeningService(c.named, t); !l.HasClosedPort() && !l.Replicates() && !c.isReachableOnlyByName(s, l) && c.acceptsAnyInstance(s, alias, t) && rejectsWritesDuringMove(s, alias, t) && slices.ContainsFunc(c.previous[t.Name], moves) {
 			c.warnOnce(`%s restarts because the public address of %s changes; to avoid such restarts in later moves, set expose = "cluster" on the port of %s`, s.Name, t.Name, l.Name)
 		}
 	}

@@ -6,35 +6,37 @@ import (
 	"strings"
 
 	"github.com/isonomia-mesh/isonomia/model/config"
+	"github.com/isonomia-mesh/isonomia/model/plan/internal/query"
+	"github.com/isonomia-mesh/isonomia/model/plan/internal/snapshots"
 	"github.com/isonomia-mesh/isonomia/model/state"
 )
 
 // This file tells a deployer which data, secrets and keys go to workers that are not dedicated to the system.
 
-// dedicatedElsewhere is the reason why a node gets nothing of a system that it does not accept.
-const dedicatedElsewhere = "the node is a worker that is dedicated to other systems"
+// dedicatedWorkerReason is the message for a worker that does not accept a system.
+const dedicatedWorkerReason = "the node is a worker that is dedicated to other systems"
 
-// sharedKind is a kind of confidential thing that a worker can receive. Its text precedes a list of services or hosts.
-type sharedKind string
+// confidentialKind is a kind of confidential material that a worker can receive. In messages, its text precedes a list of services or hosts.
+type confidentialKind string
 
 const (
-	sharedData      sharedKind = "the data of"
-	sharedSecrets   sharedKind = "the secrets of"
-	sharedKeys      sharedKind = "the TLS key of"
-	sharedPasswords sharedKind = "the basic_auth passwords of"
+	confidentialData      confidentialKind = "the data of"
+	confidentialSecrets   confidentialKind = "the secrets of"
+	confidentialTLSKeys   confidentialKind = "the TLS key of"
+	confidentialPasswords confidentialKind = "the basic_auth passwords of"
 )
 
-// workerShare is something that one worker receives.
-type workerShare struct {
-	worker string // its name
-	kind   sharedKind
-	of     string // a service or a host
+// workerDisclosure is one piece of confidential material, such as a service's data or secrets, that one worker receives.
+type workerDisclosure struct {
+	worker string // the worker's node name
+	kind   confidentialKind
+	of     string // the service or host name that the material belongs to
 }
 
-// workerShares maps each share to true if the worker gets it from the deployment, and to false if only a later move would bring it.
-type workerShares map[workerShare]bool
+// workerDisclosures maps each disclosure to true if the deployment itself causes it, and to false if only a later move or failover would.
+type workerDisclosures map[workerDisclosure]bool
 
-// WorkerWarnings says what a manifest newly gives to workers that accept all systems.
+// WorkerWarnings lists the data, secrets and keys that a manifest newly gives to workers which are not dedicated to any system.
 func (in Compose) WorkerWarnings(m Manifest) []string {
 	var workers []string
 	for id, n := range in.State.Nodes.Refs("") {
@@ -45,13 +47,13 @@ func (in Compose) WorkerWarnings(m Manifest) []string {
 	if len(workers) == 0 {
 		return nil
 	}
-	shares := in.composer().workerShares(workers, m.Instances, m.Ingresses)
+	shares := in.composer().findWorkerDisclosures(workers, m.Instances, m.Ingresses)
 	if deployed := TrustIn(config.ParseKnown, in.State).composerOf(in.System); deployed != nil {
 		var instances []state.InstanceSpec
 		for r := range in.State.SystemRefs(in.System) {
 			instances = append(instances, r.InstanceSpec)
 		}
-		for share, wasCertain := range deployed.workerShares(workers, instances, in.State.Systems.At(in.System).WantedIngresses()) {
+		for share, wasCertain := range deployed.findWorkerDisclosures(workers, instances, in.State.Systems.At(in.System).WantedIngresses()) {
 			if wasCertain || !shares[share] {
 				delete(shares, share)
 			}
@@ -60,8 +62,8 @@ func (in Compose) WorkerWarnings(m Manifest) []string {
 	return shares.warnings()
 }
 
-func (c *composer) workerShares(workers []string, instances []state.InstanceSpec, ingresses []state.Ingress) workerShares {
-	s, trust, shares := c.in.State, c.trust(), workerShares{}
+func (c *composer) findWorkerDisclosures(workers []string, instances []state.InstanceSpec, ingresses []state.Ingress) workerDisclosures {
+	s, trust, shares := c.in.State, c.trust(), workerDisclosures{}
 	runs, hasSecrets := map[serviceOn]bool{}, map[string]bool{}
 	for _, r := range instances {
 		runs[serviceOn{r.Service, r.Node}] = true
@@ -72,18 +74,18 @@ func (c *composer) workerShares(workers []string, instances []state.InstanceSpec
 		if !hasData && !hasSecrets[service.Name] {
 			continue
 		}
-		component := c.in.component(service)
-		needsAnyHolder := isManaged(service) && trust.lacksHolders(component, service.State.Copies)
+		component := c.in.custodyKeyOf(service)
+		needsAnyHolder := query.IsManaged(service) && trust.hasTooFewTrustedNodes(component, service.State.Copies)
 		for _, id := range workers {
-			isThere, admitted := runs[serviceOn{service.Name, id}], trust.admitted(component)[id]
-			// Which of the admitted workers gets a replica or a copy is decided later, so each one counts.
+			isThere, admitted := runs[serviceOn{service.Name, id}], trust.nodesAllowedByModel(component)[id]
+			// Which of the allowed workers gets a replica or a copy is decided later, so each one counts.
 			getsReplica := admitted && (service.Replicates() && service.State.Replicas > 0 || service.OnMirror())
-			getsCopy := needsAnyHolder || admitted && isManaged(service) && service.State.Copies > managers(s)
+			getsCopy := needsAnyHolder || admitted && query.IsManaged(service) && service.State.Copies > countAvailableManagers(s)
 			if hasData && (isThere || admitted || getsCopy) {
-				shares[workerShare{s.NodeName(id), sharedData, service.Name}] = isThere || getsReplica || getsCopy
+				shares[workerDisclosure{s.NodeName(id), confidentialData, service.Name}] = isThere || getsReplica || getsCopy
 			}
 			if hasSecrets[service.Name] && (isThere || admitted) {
-				shares[workerShare{s.NodeName(id), sharedSecrets, service.Name}] = isThere || getsReplica
+				shares[workerDisclosure{s.NodeName(id), confidentialSecrets, service.Name}] = isThere || getsReplica
 			}
 		}
 	}
@@ -91,41 +93,41 @@ func (c *composer) workerShares(workers []string, instances []state.InstanceSpec
 		for _, id := range workers {
 			serves := s.Nodes.At(id).Serves(c.in.System, in)
 			if serves && in.TLS.Mode != state.TLSOff {
-				shares[workerShare{s.NodeName(id), sharedKeys, in.Name()}] = true
+				shares[workerDisclosure{s.NodeName(id), confidentialTLSKeys, in.Name()}] = true
 			}
 			if serves && in.HasPasswords() {
-				shares[workerShare{s.NodeName(id), sharedPasswords, in.Name()}] = true
+				shares[workerDisclosure{s.NodeName(id), confidentialPasswords, in.Name()}] = true
 			}
 		}
 	}
 	return shares
 }
 
-func managers(s *state.State) (count int) {
+func countAvailableManagers(s *state.State) (count int) {
 	for _, n := range s.Nodes.Refs("") {
-		if MayHoldSecondCopies(*n) {
+		if snapshots.MayHoldSecondCopies(*n) {
 			count++
 		}
 	}
 	return count
 }
 
-// warnings returns one sentence for each group of workers that receive the same things.
-func (shares workerShares) warnings() (warnings []string) {
-	byWorker := map[string]workerShares{}
+// warnings returns one sentence for each group of workers that receive the same confidential material.
+func (shares workerDisclosures) warnings() (warnings []string) {
+	byWorker := map[string]workerDisclosures{}
 	for share, isCertain := range shares {
 		if byWorker[share.worker] == nil {
-			byWorker[share.worker] = workerShares{}
+			byWorker[share.worker] = workerDisclosures{}
 		}
 		byWorker[share.worker][share] = isCertain
 	}
 	groups := map[string][]string{}
 	for _, worker := range state.SortedKeys(byWorker) {
 		var clauses []string
-		if now := byWorker[worker].list(true); now != "" {
+		if now := byWorker[worker].describe(true); now != "" {
 			clauses = append(clauses, "will receive "+now)
 		}
-		if later := byWorker[worker].list(false); later != "" {
+		if later := byWorker[worker].describe(false); later != "" {
 			clauses = append(clauses, "can receive "+later+" after a failover or a move")
 		}
 		text := strings.Join(clauses, ", and ")
@@ -134,7 +136,7 @@ func (shares workerShares) warnings() (warnings []string) {
 	for text, workers := range groups {
 		subject := "the worker " + workers[0]
 		if len(workers) > 1 {
-			subject = "the workers " + shortList(workers)
+			subject = "the workers " + query.ShortList(workers)
 		}
 		warnings = append(warnings, fmt.Sprintf("%s %s; root on a worker can read what it receives, so restrict the nodes of these services and ingresses if you do not trust the worker", subject, text))
 	}
@@ -142,10 +144,10 @@ func (shares workerShares) warnings() (warnings []string) {
 	return warnings
 }
 
-// list names the shares that are certain, or the others.
-func (shares workerShares) list(certain bool) string {
+// describe lists the material that workers receive for certain, or, if certain is false, the material that they may receive later.
+func (shares workerDisclosures) describe(certain bool) string {
 	var parts []string
-	for _, kind := range []sharedKind{sharedData, sharedSecrets, sharedKeys, sharedPasswords} {
+	for _, kind := range []confidentialKind{confidentialData, confidentialSecrets, confidentialTLSKeys, confidentialPasswords} {
 		var names []string
 		for share, isCertain := range shares {
 			if share.kind == kind && isCertain == certain {
@@ -154,7 +156,7 @@ func (shares workerShares) list(certain bool) string {
 		}
 		if len(names) > 0 {
 			slices.Sort(names)
-			parts = append(parts, string(kind)+" "+shortList(names))
+			parts = append(parts, string(kind)+" "+query.ShortList(names))
 		}
 	}
 	return strings.Join(parts, " and ")

@@ -214,7 +214,7 @@ func recordPrimaryActive(s *State, r Instance) {
 
 // releaseFallbackCopies clears Replica.Whole once the new primary serves, so that its commits no longer wait for those replicas.
 func releaseFallbackCopies(s *State, component string, all Replication) Replication {
-	if all.Promoting || all.Behind || all.Deposed || !all.keepsWhole() {
+	if all.Promoting || all.Behind || all.Deposed || !all.hasCompleteFallbackCopy() {
 		return all
 	}
 	all.Replicas = slices.Clone(all.Replicas)

@@ -105,7 +105,7 @@ func (t *tx) giveUpState(c GiveUpState) Result {
 	case !ok || n.Epoch != c.Epoch || n.Down:
 		return refuse(ErrEpoch, "node %s was marked down or removed since", t.s.NodeName(c.Node))
 	case c.ToSnapshot != "":
-		return t.storeUnused(key, c)
+		return t.handUnusedDataToSnapshot(key, c)
 	case len(t.s.ServiceInstances(c.System, c.Service)) > 0 || t.s.AwaitsConversion(key):
 		return refuse(ErrStale, "%s is deployed", c.Service)
 	case held.Node != c.Node && held.From != c.Node:

@@ -4,7 +4,7 @@ package state
 // replaced, migrated or moved. Apply calls it, so it is part of the log format.
 func RequiresSnapshot(s *State, store InstanceSpec) bool {
 	return s.Version < OptionalSnapshotVersion || s.Policies.At(store.System+"/"+store.Service).AtUpgrade ||
-		s.Custody.At(store.CustodyKey()).leaves() || MustMove(s, store)
+		s.Custody.At(store.CustodyKey()).LeavesTimeline() || MustMove(s, store)
 }
 
 // MayEndUnsaved reports whether an instance that was stopped for its final snapshot may be removed although that snapshot was not taken.

@@ -39,12 +39,12 @@ type Custody struct {
 // SchemaTimeline returns the timeline for data whose schema changes in a generation.
 func SchemaTimeline(generation uint64) string { return fmt.Sprint(generation) + newSchema }
 
-// leaves reports whether the data have to be saved because they leave their timeline.
-func (c Custody) leaves() bool { return c.Wanted != "" || c.Next != "" }
+// LeavesTimeline reports whether the data have to be saved because they leave their timeline.
+func (c Custody) LeavesTimeline() bool { return c.Wanted != "" || c.Next != "" }
 
 // NextTimeline returns the timeline that new instances get.
 func (c Custody) NextTimeline() string {
-	if c.leaves() {
+	if c.LeavesTimeline() {
 		return c.Next
 	}
 	return c.Timeline
@@ -197,13 +197,13 @@ func MustSave(s *State, r Instance) bool {
 		return false
 	}
 	used := (r.Phase == Starting || r.Phase == Active || r.Phase == Saving || r.Phase == Sleeping || r.SaveFailed) && !isRestarted(s, r)
-	return c.leaves() || used && !r.CopiesLive() && !s.Policies.At(r.System+"/"+r.Service).NotAtUpgrade
+	return c.LeavesTimeline() || used && !r.CopiesLive() && !s.Policies.At(r.System+"/"+r.Service).NotAtUpgrade
 }
 
 // isRestarted reports whether the successor of obsolete instance r is only a restart of the same program, and so no risk to the data.
 func isRestarted(s *State, r Instance) bool {
 	return slices.ContainsFunc(s.ServiceInstances(r.System, r.Service), func(o Instance) bool {
-		restarts := o.Spec.Restarted > r.Spec.Restarted || onlyFollowsMirror(r.InstanceSpec, o.InstanceSpec)
+		restarts := o.Spec.Restarted > r.Spec.Restarted || isOnlyMirrorFailover(r.InstanceSpec, o.InstanceSpec)
 		return succeeds(o, r.InstanceSpec) && restarts && o.Spec.Package == r.Spec.Package && slices.Equal(o.Spec.Command, r.Spec.Command)
 	})
 }
@@ -258,7 +258,7 @@ func AfterActive(s *State, r InstanceSpec, index uint64) Custody {
 // It is needed if that node has no other instance of the service that manages the state. ok is false if none is needed.
 func Saver(s *State, r InstanceSpec) (saver InstanceSpec, ok bool) {
 	holder := s.Custody.At(r.CustodyKey()).Node
-	if !r.Managed || holder == "" || holder == r.Node && !s.Custody.At(r.CustodyKey()).leaves() || !s.Nodes.Has(holder) {
+	if !r.Managed || holder == "" || holder == r.Node && !s.Custody.At(r.CustodyKey()).LeavesTimeline() || !s.Nodes.Has(holder) {
 		return InstanceSpec{}, false
 	}
 	if held := s.Custody.At(r.CustodyKey()); cmp.Or(held.Carrier, r.Carrier) != "" && !held.IsWith(r) {

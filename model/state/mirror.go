@@ -63,7 +63,7 @@ func (r Replication) Lineage() string {
 }
 
 // isOnlyMirrorFailover reports whether successor differs from r only because their mirrored disk has moved to another node.
-func onlyFollowsMirror(r, successor InstanceSpec) bool {
+func isOnlyMirrorFailover(r, successor InstanceSpec) bool {
 	return r.OnMirror() && successor.Carrier == r.Carrier && successor.Node != r.Node
 }
 

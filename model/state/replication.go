@@ -94,7 +94,7 @@ func (r Replication) Nodes(statuses ...ReplicaStatus) (nodes []string) {
 	return nodes
 }
 
-func (r Replication) keepsWhole() bool {
+func (r Replication) hasCompleteFallbackCopy() bool {
 	return slices.ContainsFunc(r.Replicas, func(x Replica) bool { return x.Whole })
 }
 
@@ -119,7 +119,7 @@ func CommitRuleOf(s *State, component, node string) CommitRule {
 	}
 	policy, all := s.PolicyOf(component), s.Replication.At(component)
 	rule.Nodes = all.Nodes(CatchingUp, Sync)
-	rule.Blocked = all.Deposed || all.keepsWhole() || len(rule.Nodes) == 0 && policy.Strict && policy.Replicas > 0
+	rule.Blocked = all.Deposed || all.hasCompleteFallbackCopy() || len(rule.Nodes) == 0 && policy.Strict && policy.Replicas > 0
 	return rule
 }
 
@@ -159,7 +159,7 @@ func CanPromote(s *State, c Promote) string {
 func SwitchoverTo(s *State, r Instance) string {
 	held := s.Custody.At(r.CustodyKey())
 	switch {
-	case !r.Replicates || !s.Replication.Has(r.CustodyKey()) || held.Node != r.Node || held.leaves():
+	case !r.Replicates || !s.Replication.Has(r.CustodyKey()) || held.Node != r.Node || held.LeavesTimeline():
 		return ""
 	case !MustSave(s, r):
 		return r.Node

@@ -78,7 +78,7 @@ func CanStore(s *State, r Instance) string {
 		return "its state stays where it is"
 	case r.Called:
 		return "somebody calls it"
-	case c.Node != r.Node || c.leaves():
+	case c.Node != r.Node || c.LeavesTimeline():
 		return "its state is not here"
 	}
 	if by := NeededBy(s, r.InstanceSpec); by != "" {

@@ -35,7 +35,7 @@ type actionDetails struct {
 
 const maintenancePath = "/v1/ingress/maintenance"
 
-// action returns a POST to a path in the words of the command line; "" if the path and the subject say it all.
+// action describes a POST request as a CLI command, for the audit log. It returns "" if the path and the subject say it all.
 func (a subject) action(path string) string {
 	when := func(given bool, words ...any) string {
 		if !given {
@@ -95,7 +95,7 @@ func (a subject) scope(path string) (system, service string) {
 	return a.System, ""
 }
 
-// maxNoted bounds each part of an audit entry, in characters. Else two large requests would displace the whole log.
-const maxNoted = 2000
+// maxAuditFieldLength limits each part of an audit entry, in characters. Otherwise two large requests would displace the whole log.
+const maxAuditFieldLength = 2000
 
-func clip(text string) string { return fmt.Sprintf("%.*s", maxNoted, text) }
+func truncateAuditField(text string) string { return fmt.Sprintf("%.*s", maxAuditFieldLength, text) }

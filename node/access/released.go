@@ -16,7 +16,7 @@ func (g Guard) Answer(needs Right, handler http.HandlerFunc) http.HandlerFunc {
 		"/v1/ca", "/v1/objects/done", "/v1/ports", "/v1/whatif", "/v1/cluster", "/v1/systems", "/v1/events", "/v1/alerts", "/v1/sequence"}
 	return func(w http.ResponseWriter, req *http.Request) {
 		path := req.URL.Path
-		ofNoSystem := slices.Contains(released, path) || slices.Contains(forScrapers, path) || strings.HasPrefix(path, tokensPath)
+		ofNoSystem := slices.Contains(released, path) || slices.Contains(metricsRolePaths, path) || strings.HasPrefix(path, tokensPath)
 		g.Protect(needs, ofNoSystem, handler)(w, req)
 	}
 }

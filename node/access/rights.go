@@ -158,7 +158,7 @@ func (g Guard) Protect(needs Right, ofNoSystem bool, handler http.HandlerFunc) h
 			err = g.confirmToken(req.Context(), by, needs)
 		}
 		p, _ := s.Principal(by.person)
-		scrapes := p.Role == state.RoleMetrics && needs == Look && slices.Contains(forScrapers, req.URL.Path)
+		scrapes := p.Role == state.RoleMetrics && needs == Look && slices.Contains(metricsRolePaths, req.URL.Path)
 		if has, who := rightOf(by, s, g.Node, g.Leader()); err == nil && has < needs && !scrapes {
 			err = &api.Error{Code: api.CodeDenied, Message: fmt.Sprintf("refused: %s, and so may not %s", who, needs.action()), Hint: g.remedy(by, needs, req.URL.Path)}
 		}
@@ -206,11 +206,11 @@ func (g Guard) note(req *http.Request, by caller, a subject, outcome string) {
 	if req.Method != http.MethodPost {
 		what = strings.ToLower(req.Method) + " " + what
 	} else if action := a.action(req.URL.Path); action != "" {
-		event.Summary = clip(action) + ": " + clip(outcome)
+		event.Summary = truncateAuditField(action) + ": " + truncateAuditField(outcome)
 	}
 	system, service := a.scope(req.URL.Path)
-	event.System, event.Service = clip(system), clip(service)
-	event.Message = clip(what) + ": " + clip(outcome)
+	event.System, event.Service = truncateAuditField(system), truncateAuditField(service)
+	event.Message = truncateAuditField(what) + ": " + truncateAuditField(outcome)
 	g.Record(event)
 }
 

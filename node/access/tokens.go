@@ -15,8 +15,8 @@ const AttrHTTPS = "isonomia_https"
 
 const tokensPath = "/v1/api-tokens" //nolint:gosec // not a secret
 
-// forScrapers are the only paths for the role metrics. Workers see such tokens, so these need no more than Look.
-var forScrapers = []string{"/metrics", "/v1/discovery/nodes", "/v1/discovery/services"}
+// metricsRolePaths are the only paths for the role metrics. Workers see such tokens, so these paths must need no right above Look.
+var metricsRolePaths = []string{"/metrics", "/v1/discovery/nodes", "/v1/discovery/services"}
 
 // TokenID returns the id of an API token in State. A fast hash is enough, because the secret is random.
 func TokenID(secret string) string { return fmt.Sprintf("%x", sha256.Sum256([]byte(secret))) }
@@ -29,7 +29,7 @@ func CheckToken(s *state.State, node, id string, now time.Time) error {
 		return &api.Error{Code: api.CodeDenied, Message: "refused: the API token is missing, unknown or revoked", Hint: create}
 	case !now.Before(t.Expires):
 		return &api.Error{Code: api.CodeDenied, Message: fmt.Sprintf("refused: the API token %s expired at %s", t.Name, t.Expires.UTC().Format(time.RFC3339)), Hint: create}
-	case !s.IsMember(node) || s.Nodes.At(node).Left: // it would hear of no revocation
+	case !s.IsMember(node) || s.Nodes.At(node).Left: // a former member would not learn that a token was revoked
 		return &api.Error{Code: api.CodeDenied, Message: "refused: this node is no longer a member of the cluster", Hint: "Send the request to a manager node."}
 	case t.Role != state.RoleMetrics && !isManager(s, node):
 		return &api.Error{Code: api.CodeDenied, Message: fmt.Sprintf("refused: %s is a worker, and accepts only tokens with the role metrics", s.NodeName(node)),
@@ -44,8 +44,8 @@ func WithToken(ctx context.Context, s *state.State, id, from string) context.Con
 	return context.WithValue(ctx, callerKey{}, caller{person: id, token: true, name: p.Name, from: from})
 }
 
-// confirmToken checks a caller's token again, since the steps of a sequence come late. For more than reading it asks the
-// leader, because a node that is cut off has not heard of revocations.
+// confirmToken checks a caller's token again, because the steps of a sequence run later. For more than reading it asks the leader, since a
+// disconnected node has not seen revocations.
 func (g Guard) confirmToken(ctx context.Context, by caller, needs Right) (err error) {
 	if !by.token {
 		return nil

@@ -36,21 +36,17 @@ func (a *Agent) saveAhead(ctx context.Context, s *state.State, r state.Instance)
 	if err := a.fetchWanted(ctx, s, r.InstanceSpec); err != nil {
 		return err
 	}
-	for _, on := range append([]string{r.Key}, r.DependsOn...) {
-		used := s.Specs.At(on)
-		if d, ok := s.Dependency(on); ok {
-			used = d.InstanceSpec
-		}
+	for _, used := range plan.EndangeredStores(s, r.InstanceSpec) {
 		held := s.Custody.At(used.CustodyKey())
 		at, up := s.Nodes.Get(held.Node)
 		if held.Wanted != "" || s.Custody.At(held.Carrier).Wanted != "" {
 			continue // it is saved anyway before the wanted snapshot replaces it
 		}
-		if !used.Managed || !up || at.Down || s.Policies.At(used.System+"/"+used.Service).NotAtUpgrade || !plan.Endangers(s, r.InstanceSpec, used) {
+		if !up || at.Down || s.Policies.At(used.System+"/"+used.Service).NotAtUpgrade {
 			continue
 		}
 		err := a.saveBeforeUpdate(ctx, s, r.InstanceSpec, used, func() error {
-			err := a.saveOneAhead(ctx, s, used, on == r.Key, at.ID, g.Number)
+			err := a.saveOneAhead(ctx, s, used, used.Key == r.Key, at.ID, g.Number)
 			if err == nil && slices.Contains(r.Spec.Launch.Writes(), used.Service) {
 				err = a.cutAhead(ctx, s.Instances.At(used.Key), g.Number)
 			}
@@ -75,7 +71,7 @@ func (a *Agent) saveStatesBehind(ctx context.Context, s *state.State, r state.In
 		if err != nil && (ctx.Err() != nil || s.PolicyOf(used.CustodyKey()).AtUpgrade) {
 			return fmt.Errorf("cannot take a snapshot of %s before deploying generation %d: %w", used.Service, generation, err)
 		} else if err != nil { // if its data are migrated or moved, they are saved for that
-			a.warnOfNoSnapshot(s, r, used, err)
+			a.warnOfSkippedSnapshot(s, r, used, err)
 		}
 	}
 	return nil
@@ -180,7 +176,7 @@ func (a *Agent) saveOneAhead(ctx context.Context, s *state.State, r state.Instan
 		prepared = r.Key
 	}
 	switch {
-	case own && (at != a.cfg.Node || changesDisk(s, r)):
+	case own && (at != a.cfg.Node || mustChangeDisk(s, r)):
 		return nil
 	case r.CopiesLive() && at == a.cfg.Node:
 		return a.takeAhead(ctx, of, prepared)
@@ -235,7 +231,7 @@ func (a *Agent) takeAhead(ctx context.Context, of rpc.AheadRequest, prepared str
 	if r, ok := reconcile.ActiveOn(s, a.cfg.Node, of.System, of.Service, of.Container); !ok {
 		d, err = a.dumpUnsaved(ctx, s, of, prepared)
 	} else if types.Of(r.Spec.Type).Archives {
-		return a.archiveAhead(ctx, s, r, of.Generation)
+		return a.archiveBeforeDeploy(ctx, s, r, of.Generation)
 	} else if r.CopiesLive() {
 		err = a.groups.WithinAllowance(ctx, s, r, of.Generation, func(ctx context.Context) (err error) {
 			d, err = a.instances.dumpActive(ctx, s, r)

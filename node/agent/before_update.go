@@ -39,12 +39,12 @@ func (a *Agent) saveBeforeUpdate(ctx context.Context, s *state.State, r, store s
 		err = save()
 	}
 	if err != nil && ctx.Err() == nil {
-		a.warnOfNoSnapshot(s, r, store, err)
+		a.warnOfSkippedSnapshot(s, r, store, err)
 	}
 	return ctx.Err()
 }
 
-func (a *Agent) warnOfNoSnapshot(s *state.State, r, store state.InstanceSpec, why error) {
+func (a *Agent) warnOfSkippedSnapshot(s *state.State, r, store state.InstanceSpec, why error) {
 	reason := why.Error()
 	if refusal, ok := errors.AsType[forecast.Refusal](why); ok {
 		reason = refusal.Reason
@@ -65,7 +65,7 @@ func (a *Agent) dumpBeforeUpdate(ctx context.Context, s *state.State, r state.In
 	}
 	for _, next := range s.ServiceInstances(r.System, r.Service) {
 		if !next.Obsolete {
-			a.warnOfNoSnapshot(s, next.InstanceSpec, r.InstanceSpec, err)
+			a.warnOfSkippedSnapshot(s, next.InstanceSpec, r.InstanceSpec, err)
 		}
 	}
 	return data.Dumped{}, nil

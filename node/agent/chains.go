@@ -34,9 +34,9 @@ func (a *Agent) recordArchiveSnapshot(ctx context.Context, r state.InstanceSpec,
 	return snap, err
 }
 
-// archiveAhead snapshots a running database server before a generation is deployed. A stuck WAL archive does not block the deployment, which
+// archiveBeforeDeploy snapshots a running database server before a generation is deployed. A stuck WAL archive does not block the deployment, which
 // may be what repairs it. Changes that could damage the server's data take a final snapshot anyway.
-func (a *Agent) archiveAhead(ctx context.Context, s *state.State, r state.Instance, generation uint64) error {
+func (a *Agent) archiveBeforeDeploy(ctx context.Context, s *state.State, r state.Instance, generation uint64) error {
 	brief, cancel := context.WithTimeout(ctx, archiveTimeout)
 	defer cancel()
 	_, err := a.archives.Snapshot(brief, r, func(x *state.Snapshot) {

@@ -20,8 +20,8 @@ import (
 
 // A service's data moves onto or off a mirror as it moves to another node: through the snapshot store, with warm copies while the service runs.
 
-// changesDisk reports whether r's data still has to move onto a mirror or off it.
-func changesDisk(s *state.State, r state.InstanceSpec) bool {
+// mustChangeDisk reports whether r's data still has to move onto a mirror or off it.
+func mustChangeDisk(s *state.State, r state.InstanceSpec) bool {
 	held, exists := s.Custody.Get(r.CustodyKey())
 	return exists && r.HasSnapshots() && r.OnMirror() != state.IsMirror(held.Carrier)
 }
@@ -29,7 +29,7 @@ func changesDisk(s *state.State, r state.InstanceSpec) bool {
 // prepareMirror creates a new mirrored disk, or waits until this node has a copy of the existing one. Data that moves onto the mirror needs the disk
 // for its warm copy.
 func (a *Agent) prepareMirror(ctx context.Context, s *state.State, r state.Instance) error {
-	if enters := r.OnMirror() && changesDisk(s, r.InstanceSpec); !enters && !r.IsMirror() {
+	if enters := r.OnMirror() && mustChangeDisk(s, r.InstanceSpec); !enters && !r.IsMirror() {
 		return nil
 	}
 	var bytes int64

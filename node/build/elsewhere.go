@@ -37,9 +37,9 @@ func (b *Builder) place(ctx context.Context, req api.BuildRequest, log func(stri
 	if err != nil {
 		return api.BuildEvent{}, err
 	}
-	var lacks []lack
+	var lacks []missingToolOnNode
 	var failed *api.Error // the first build that lacked something
-	for queue := rank(s, b.cfg.Node, nodes, req.Pinned, b.lacking(ctx, nodes, req.Requires)); len(queue) > 0; {
+	for queue := rank(s, b.cfg.Node, nodes, req.Pinned, b.nodesLacking(ctx, nodes, req.Requires)); len(queue) > 0; {
 		id := queue[0]
 		queue = queue[1:]
 		ev, buildErr := b.on(ctx, id, req, log)
@@ -58,15 +58,15 @@ func (b *Builder) place(ctx context.Context, req api.BuildRequest, log func(stri
 			return ev, buildErr
 		}
 		log(s.NodeName(id) + " lacks " + tool.name)
-		without := b.lacking(ctx, queue, tool.programs)
+		without := b.nodesLacking(ctx, queue, tool.programs)
 		queue = slices.DeleteFunc(queue, func(id string) bool { return slices.Contains(without, id) })
 		for _, id := range append([]string{id}, without...) {
-			lacks = append(lacks, lack{s.NodeName(id), tool})
+			lacks = append(lacks, missingToolOnNode{s.NodeName(id), tool})
 		}
 		failed = cmp.Or(failed, said)
 	}
 	if failed != nil {
-		err = refusal(failed, lacks)
+		err = missingToolsError(failed, lacks)
 	}
 	return api.BuildEvent{}, err
 }

@@ -14,10 +14,10 @@ import (
 	"github.com/isonomia-mesh/isonomia/node/peer"
 )
 
-// CallLacks asks a node what Lacks says there.
+// CallLacks is the RPC that runs Lacks on another node.
 var CallLacks = rpc.Call[[]string, bool]{Pattern: "POST /build-lacks", From: rpc.Managers, Idempotent: true}
 
-const lacksPatience = 5 * time.Second
+const lacksCallTimeout = 5 * time.Second
 
 // Lacks reports whether this machine fails one of the requirements now.
 func Lacks(ctx context.Context, requirements []string) (bool, error) {
@@ -38,12 +38,12 @@ func Lacks(ctx context.Context, requirements []string) (bool, error) {
 	return false, nil
 }
 
-// lacking returns the nodes that say that they fail a requirement. Those of earlier releases say nothing.
-func (b *Builder) lacking(ctx context.Context, nodes, requirements []string) (ids []string) {
+// nodesLacking returns the nodes that report that they fail a requirement. Nodes of earlier releases do not answer, and are left out.
+func (b *Builder) nodesLacking(ctx context.Context, nodes, requirements []string) (ids []string) {
 	if len(requirements) == 0 {
 		return nil
 	}
-	ctx, cancel := context.WithTimeout(ctx, lacksPatience)
+	ctx, cancel := context.WithTimeout(ctx, lacksCallTimeout)
 	defer cancel()
 	for _, answer := range peer.Each(nodes, func(id string) (bool, error) {
 		if id == b.cfg.Node {
@@ -58,10 +58,10 @@ func (b *Builder) lacking(ctx context.Context, nodes, requirements []string) (id
 	return ids
 }
 
-// tool is something that a build needs of its node.
+// tool is a program or package that a build needs on its node.
 type tool struct {
 	name, pkg string
-	programs  []string // by which other nodes can be asked for it
+	programs  []string // the programs whose presence shows that a node has the tool
 }
 
 // missingTool reads from the message of a failed build what its node lacks. A script can run anything, so only its output tells.
@@ -71,7 +71,7 @@ func missingTool(message string) (t tool, found bool) {
 	}
 	const program = `(\w[\w.+-]{0,63})`
 	for _, pattern := range []string{
-		`there is no program "` + program + `"`, // lookIn
+		`there is no program "` + program + `"`, // the error of lookIn
 		`(?m)(?:\d|sh|exec): ` + program + `: (?:command )?not found$`,
 		`(?m)\b(?:env|make(?:\[\d+\])?): ['‘]?` + program + `['’]?: No such file or directory$`,
 		"linker `" + program + "` not found",
@@ -84,13 +84,13 @@ func missingTool(message string) (t tool, found bool) {
 	return tool{}, false
 }
 
-type lack struct {
-	node string // its name
+type missingToolOnNode struct {
+	node string // the node's name
 	tool tool
 }
 
-// refusal adds to the failure on the first of the nodes what each of them lacks.
-func refusal(failed *api.Error, lacks []lack) error {
+// missingToolsError extends the build error of the first node with the tool that each node lacks.
+func missingToolsError(failed *api.Error, lacks []missingToolOnNode) error {
 	var each []string
 	for _, l := range lacks {
 		each = append(each, l.node+" lacks "+l.tool.name)

@@ -22,8 +22,7 @@ const (
 
 var errProposalTimeout = errors.New("timeout")
 
-// Change is a requested change to a system, such as a deploy or rollback. Client.Upload returns a Change for a deploy; for other kinds, fill in
-// Request.
+// Change is a requested change to a system. Client.Upload returns a Change for a deploy; for other kinds, such as a rollback, fill in Request.
 type Change struct {
 	Request  api.PlanRequest
 	Why      string   // a reason to record in the system's history
@@ -36,8 +35,7 @@ type Change struct {
 	UpdatesProject bool
 	// DeleteState makes an undeploy delete the services' data once they have stopped.
 	DeleteState bool
-	// Approve, if set, is called with each non-empty plan, and rejects it by returning an error. Only an approved plan is applied. Approve may set
-	// Replace.
+	// Approve, if set, is called with each non-empty plan, and returns an error to reject it. Only an approved plan is applied. It may set Replace.
 	Approve func(api.Plan) error
 	// Replans is how many times to plan again if somebody else deploys in the meantime. 0 means 15, and a negative value means never.
 	Replans int

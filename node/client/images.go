@@ -213,8 +213,7 @@ func (s *imageUpload) uploadFromRegistry(ctx context.Context) (k pack.Known, err
 	return s.sendImage(ctx, p.Original(), func() string { return p.Digest })
 }
 
-// sendImage uploads an image and closes it. An image that is deployed as a flat package stays flat until it changes, so that its service does not
-// restart.
+// sendImage uploads an image and closes it. An unchanged image that is deployed as a flat package stays flat, to avoid a restart.
 func (s *imageUpload) sendImage(ctx context.Context, o *pack.Original, digest func() string) (k pack.Known, err error) {
 	defer func() { o.Close(err == nil) }()
 	c, err := o.Config()

@@ -8,7 +8,6 @@ import (
 	"github.com/isonomia-mesh/isonomia/model/config"
 )
 
-// uploadNixPackage uploads a package from this machine's Nix store.
 func (s *modelUpload) uploadNixPackage(ctx context.Context, svc *config.Service, pkg config.Package) (string, error) {
 	files, err := openStorePath(ctx, pkg.Location, svc.HasClosure())
 	if err != nil {

@@ -40,7 +40,6 @@ func notify[T any](callback func(T), value T) {
 
 func (c *Client) note(text string) { notify(c.Progress.Note, text) }
 
-// taskMeter reports the progress of one Task to the Progress.Task callback.
 type taskMeter struct {
 	name     string
 	callback func(Task)

@@ -25,7 +25,6 @@ func isTransient(err error) bool {
 	return code == api.CodeUnreachable || code == api.CodeNoQuorum
 }
 
-// backoff is an exponential backoff with a deadline.
 type backoff struct {
 	until time.Time
 	pause time.Duration

@@ -76,7 +76,6 @@ func (c *Client) endOfLog(ctx context.Context, system, job string) (end time.Tim
 	return end
 }
 
-// forwardJobOutput passes the job's new lines to Progress.Output.
 func (c *Client) forwardJobOutput(ctx context.Context, d *Deployment) error {
 	if d.output.streams == nil {
 		d.output.streams = map[string]logPosition{"stdout": {}, "stderr": {}}

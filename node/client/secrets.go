@@ -92,8 +92,7 @@ func isCoveredByApproval(approved *api.Plan, plan api.Plan) bool {
 type planApprover struct {
 	*Client
 	change *Change
-	// withSecrets is the approved plan whose secrets have been set. The cluster then restarts the services that use them, which makes that plan
-	// stale.
+	// withSecrets is the approved plan whose secrets have been set. That makes the plan stale, because the cluster restarts their users.
 	withSecrets *api.Plan
 	// requestSecrets are the secrets to send in the deploy request for the last plan.
 	requestSecrets map[string][]byte

@@ -82,7 +82,6 @@ func (w *watcher) handleEvent(ev api.WatchEvent) bool {
 	return over
 }
 
-// filterStatus returns a status that has only the given services.
 func filterStatus(s api.Status, services []string) api.Status {
 	s.Instances = slices.DeleteFunc(slices.Clone(s.Instances), func(in api.Instance) bool { return !slices.Contains(services, in.Service) })
 	s.Services = slices.DeleteFunc(slices.Clone(s.Services), func(svc api.ServiceStatus) bool { return !slices.Contains(services, svc.Name) })

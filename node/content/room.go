@@ -17,7 +17,7 @@ import (
 	"github.com/isonomia-mesh/isonomia/snapshotstore"
 )
 
-// When the disk fills up, old packages and snapshots are evicted. model/plan/eviction.go decides which ones may go.
+// A disk that fills makes history give way. model/plan/internal/snapshots decides what may.
 
 const (
 	diskPressureCheckInterval = time.Second

@@ -7,7 +7,7 @@ import (
 	"syscall"
 )
 
-const blockSize = 512 // of stat(2)
+const blockSize = 512 // unit of st_blocks in stat(2)
 
 // Used returns the bytes that a directory takes on its file system, as far as it can be read, like du -x.
 func Used(ctx context.Context, dir string) (bytes int64) {
@@ -19,7 +19,7 @@ func Used(ctx context.Context, dir string) (bytes int64) {
 	_ = filepath.WalkDir(dir+"/", func(path string, e fs.DirEntry, err error) error {
 		var st syscall.Stat_t
 		switch {
-		case err != nil || syscall.Lstat(path, &st) != nil: // it has gone meanwhile
+		case err != nil || syscall.Lstat(path, &st) != nil: // the file was removed meanwhile
 		case st.Dev != top.Dev && e.IsDir():
 			return fs.SkipDir
 		case !linked[st.Ino]:

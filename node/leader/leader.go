@@ -84,7 +84,7 @@ func (l *Leader) Lead(ctx context.Context, term uint64) {
 	defer loops.Wait()
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
-	for _, loop := range []func(context.Context){w.run, l.keepSealed, l.trimSnapshots, l.tellReplication} {
+	for _, loop := range []func(context.Context){w.run, l.keepSealed, l.trimSnapshots, l.emitReplicationEvents} {
 		loops.Go(func() { loop(ctx) })
 	}
 	l.decide(ctx, w)

@@ -14,9 +14,9 @@ import (
 	"github.com/isonomia-mesh/isonomia/node/internal/parsed"
 )
 
-// tellReplication emits an event for each change of a primary or a replica. It compares States, because many commands, of any
+// emitReplicationEvents emits an event for each change of a primary or a replica. It compares States, because many commands, of any
 // node, cause such changes.
-func (l *Leader) tellReplication(ctx context.Context) {
+func (l *Leader) emitReplicationEvents(ctx context.Context) {
 	changed, stop := l.cfg.Replica.Watch()
 	defer stop()
 	for before := l.cfg.Replica.State(); ctx.Err() == nil; wait.Until(ctx, time.Time{}, changed) {
@@ -61,13 +61,13 @@ func replicationEvents(before, s *state.State, component string) (events []api.E
 	}
 	for _, node := range was.Nodes() {
 		if _, kept := now.Replica(node); !kept && node != now.Primary {
-			tell(api.EventReplica, node, "is dropped"+whyDropped(s, component, node))
+			tell(api.EventReplica, node, "is dropped"+dropReason(s, component, node))
 		}
 	}
 	return events
 }
 
-func whyDropped(s *state.State, component, node string) string {
+func dropReason(s *state.State, component, node string) string {
 	wanted := s.IsMember(node) && s.PolicyOf(component).Replicas > 0
 	if !wanted || plan.TrustIn(parsed.Model, s).Allows(node, component, plan.HoldReplica) {
 		return ""

@@ -10,29 +10,28 @@ import (
 )
 
 const (
-	// askAfter is the silence after which the leader asks others. That leaves them most of reconcile.DownAfter.
-	askAfter     = time.Second
-	maxWitnesses = 2 // for one inquiry
+	// askWitnessesAfter is how long a node is silent before the leader asks other servers to probe it. That leaves them most of reconcile.DownAfter.
+	askWitnessesAfter = time.Second
+	maxWitnesses      = 2 // servers that are asked about one silent node
 )
 
-// doubtful returns the raft servers that will be marked down unless somebody hears them soon. About a follower, gossip
-// has asked others already.
-func (w *watchman) doubtful(v reconcile.View) []string {
+// silentServers returns the raft servers that will soon be marked down unless somebody reaches them. For followers, gossip already probes indirectly.
+func (w *watchman) silentServers(v reconcile.View) []string {
 	var ids []string
 	for id := range w.watchedDirectly() {
 		n := w.cfg.Replica.State().Nodes.At(id)
-		if !n.Down && !n.Left && !n.Removed && n.Away == 0 && v.Silent[id] >= askAfter+v.Slack[id]/4 {
+		if !n.Down && !n.Left && !n.Removed && n.Away == 0 && v.Silent[id] >= askWitnessesAfter+v.Slack[id]/4 {
 			ids = append(ids, id)
 		}
 	}
 	return ids
 }
 
-// witnesses picks raft servers that this leader hears. The word of a worker keeps no node alive.
+// witnesses picks raft servers that the leader can reach. Workers are untrusted, so their reports cannot keep a node marked up.
 func (w *watchman) witnesses(v reconcile.View) []string {
 	var ids []string
 	for _, s := range w.cfg.Replica.Servers() {
-		if s.ID != w.cfg.Node && time.Since(w.cfg.Members.Heard(s.ID)) < askAfter+v.Slack[s.ID]/4 {
+		if s.ID != w.cfg.Node && time.Since(w.cfg.Members.Heard(s.ID)) < askWitnessesAfter+v.Slack[s.ID]/4 {
 			ids = append(ids, s.ID)
 		}
 	}
@@ -40,8 +39,8 @@ func (w *watchman) witnesses(v reconcile.View) []string {
 	return ids[:min(len(ids), maxWitnesses)]
 }
 
-// inquire asks witnesses to probe a node. If one reaches it, only the leader's path is broken, and the node counts as heard.
-func (w *watchman) inquire(ctx context.Context, id string, v reconcile.View) {
+// probeThroughWitnesses asks witnesses to probe a node. If one reaches it, only the leader's path is broken, and the node counts as heard.
+func (w *watchman) probeThroughWitnesses(ctx context.Context, id string, v reconcile.View) {
 	defer w.end(w.inquiring, id)
 	ctx, cancel := context.WithTimeout(ctx, probeTimeout+v.Slack[id])
 	defer cancel()

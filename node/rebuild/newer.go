@@ -7,19 +7,19 @@ import (
 	"github.com/isonomia-mesh/isonomia/model/state"
 )
 
-// newerSurvey is how long Newer waits for managers that do not answer.
-const newerSurvey = 1500 * time.Millisecond
+// newerSurveyTimeout is how long Newer waits for managers that do not answer.
+const newerSurveyTimeout = 1500 * time.Millisecond
 
 // Newer returns the newest State that a manager knows to be committed; nil if none that answers knows more than this node.
 func (r *Rebuilder) Newer(ctx context.Context) *state.State {
-	own, _ := r.Known() // raft's State does for a damaged journal
+	own, _ := r.Known() // with a damaged journal, raft's State is used
 	var managers []string
 	for id := range own.Cluster.Sealed { // the raft servers
 		if id != r.cfg.Node {
 			managers = append(managers, id)
 		}
 	}
-	asking, cancel := context.WithTimeout(ctx, newerSurvey)
+	asking, cancel := context.WithTimeout(ctx, newerSurveyTimeout)
 	defer cancel()
 	best, from := Survey{Epoch: own.Cluster.Epoch, Index: own.Index}, ""
 	for id, v := range r.surveyThese(asking, managers) {

@@ -19,7 +19,6 @@ const (
 	addressCheckInterval = 3 * time.Second
 )
 
-// proxyState is what the relay knows about this node's proxy process.
 type proxyState struct {
 	changed  chan struct{} // signals that sockets has changed; capacity 1
 	outdated chan struct{} // signals that table has outdated peer addresses; capacity 1

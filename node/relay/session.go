@@ -87,7 +87,6 @@ func (s *tunnelSession) reconnect(ctx context.Context) bool {
 	return false
 }
 
-// serveSession answers another node's request to resume or check an open tunnel.
 func (r *Relay) serveSession(c net.Conn, req request) error {
 	stored, _ := r.sessions.Load(req.tunnel)
 	s, ok := stored.(*tunnelSession)

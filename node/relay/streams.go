@@ -79,7 +79,6 @@ func (r *Relay) requestOverMesh(ctx context.Context, node string, req request) (
 	return c, nil
 }
 
-// serve accepts the streams of other nodes' relays until ctx ends.
 func (r *Relay) serve(ctx context.Context, l net.Listener) {
 	stop := context.AfterFunc(ctx, func() { _ = l.Close() })
 	defer stop()

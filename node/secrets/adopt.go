@@ -17,8 +17,8 @@ func NewestValue(secret state.Secret, managers [][]byte) (value []byte, ok bool)
 	return value, err == nil
 }
 
-// AdoptKeys lets this cluster read snapshots that another one has encrypted. The machines of that cluster may be in
-// anybody's hands, so new snapshots get a new key. Only a raft server can.
+// AdoptKeys lets this cluster read snapshots that another cluster has encrypted. That cluster's machines may be compromised, so new snapshots get a
+// new key. It works only on a raft server.
 func (v *Vault) AdoptKeys(ctx context.Context, component string, keys [][32]byte) error {
 	v.granting.Lock()
 	defer v.granting.Unlock()
@@ -47,7 +47,7 @@ func (v *Vault) AdoptKeys(ctx context.Context, component string, keys [][32]byte
 	if err != nil {
 		return err
 	}
-	next.Key.Readers = nil // if the number was taken meanwhile, they would be added to that other key
+	next.Key.Readers = nil // if another key has taken this number meanwhile, the readers would be added to that key
 	results, err := v.cfg.Replica.Propose(ctx, append(cmds, next)...)
 	for _, r := range results {
 		err = errors.Join(err, r.Err())

@@ -9,7 +9,7 @@ import (
 	"github.com/isonomia-mesh/isonomia/node/trust"
 )
 
-// NewRecovery replaces the recovery key. Only the leader can.
+// NewRecovery replaces the recovery key. It works only on the leader.
 func (v *Vault) NewRecovery(ctx context.Context, _ struct{}) (out api.RecoveryKey, err error) {
 	out.Index, err = v.setRecovery(ctx, func(s *state.State) (state.Recovery, error) {
 		text, r, err := v.cfg.Recovery(s.Cluster)
@@ -19,7 +19,7 @@ func (v *Vault) NewRecovery(ctx context.Context, _ struct{}) (out api.RecoveryKe
 	return out, err
 }
 
-// ConfirmRecovery records that a person has the recovery key. Only the leader can.
+// ConfirmRecovery records that a user has stored the recovery key. It works only on the leader.
 func (v *Vault) ConfirmRecovery(ctx context.Context, req api.ConfirmRecoveryRequest) (out api.RecoveryConfirmation, err error) {
 	key, err := trust.ParseRecoveryKey(req.RecoveryKey)
 	if err != nil {
@@ -30,14 +30,14 @@ func (v *Vault) ConfirmRecovery(ctx context.Context, req api.ConfirmRecoveryRequ
 			return state.Recovery{}, err
 		}
 		out.PublicKey = key.Recipient
-		return v.confirmed(s, key)
+		return v.confirmedRecovery(s, key)
 	})
 	return out, err
 }
 
-// AdoptRecovery makes a key that a person has just given the recovery key. Only a raft server can.
+// AdoptRecovery sets the cluster's recovery key to one that a user has just supplied. It works only on a raft server.
 func (v *Vault) AdoptRecovery(ctx context.Context, key trust.RecoveryKey) error {
-	_, err := v.setRecovery(ctx, func(s *state.State) (state.Recovery, error) { return v.confirmed(s, key) })
+	_, err := v.setRecovery(ctx, func(s *state.State) (state.Recovery, error) { return v.confirmedRecovery(s, key) })
 	return err
 }
 
@@ -56,11 +56,11 @@ func mayConfirm(s *state.State, key trust.RecoveryKey) error {
 	return nil
 }
 
-func (v *Vault) confirmed(s *state.State, key trust.RecoveryKey) (state.Recovery, error) {
+func (v *Vault) confirmedRecovery(s *state.State, key trust.RecoveryKey) (state.Recovery, error) {
 	r, err := v.cfg.RecoveryOf(s.Cluster, key)
 	r.Confirmed = time.Now().UTC()
 	if was := s.Cluster.Recovery; was.Recipient == r.Recipient {
-		r.Node = was.Node // even a deleted file may be read from its disk
+		r.Node = was.Node // remember which node had the key, because even a deleted file can be read from its disk
 	}
 	return r, err
 }

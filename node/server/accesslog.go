@@ -22,16 +22,16 @@ import (
 )
 
 const (
-	accessLogPatience = 10 * time.Second      // a search may read a node's whole log
-	accessLogBytes    = 32 << 20              // of the entries in an answer
-	accessPageBytes   = peer.MaxBody - 64<<10 // of those from one node
-	cursorBegan       = "_"                   // no node has this name
+	accessLogTimeout   = 10 * time.Second      // a search may read a node's whole log
+	accessLogBytes     = 32 << 20              // limit for the entries in one response
+	accessPageBytes    = peer.MaxBody - 64<<10 // limit for the entries from one node
+	cursorStartTimeKey = "_"                   // key of the first request's time in a cursor; no node can have this name
 )
 
 // accessQuery is what every node is asked.
 type accessQuery struct {
 	accesslog.Query
-	// Cursors has each node's position by its name, and under cursorBegan the time of the first request.
+	// Cursors has each node's position by its name, and under cursorStartTimeKey the time of the first request.
 	Cursors url.Values
 }
 
@@ -40,7 +40,7 @@ type accessPage struct {
 	Entries    []accesslog.Entry
 	End        accesslog.Cursor
 	Truncated  bool
-	SlowerThan time.Duration // as it was applied: earlier releases ignore it
+	SlowerThan time.Duration // the filter that the node has applied; earlier releases ignore it
 }
 
 func parseAccessQuery(r *http.Request, s *state.State) (q accessQuery, err error) {
@@ -57,7 +57,7 @@ func parseAccessQuery(r *http.Request, s *state.State) (q accessQuery, err error
 			return q, &api.Error{Code: api.CodeUsage, Message: fmt.Sprintf("%.100q is not a valid host name: %v", text, err)}
 		}
 	}
-	if q.Cursors, err = url.ParseQuery(v.Get("after")); err != nil || len(q.Cursors) > 0 && !q.Cursors.Has(cursorBegan) {
+	if q.Cursors, err = url.ParseQuery(v.Get("after")); err != nil || len(q.Cursors) > 0 && !q.Cursors.Has(cursorStartTimeKey) {
 		return q, &api.Error{Code: api.CodeUsage, Message: "the parameter after must be the cursor of an earlier response"}
 	}
 	if q.SlowerThan, err = durationParam(r, "slower_than"); err != nil {
@@ -83,9 +83,9 @@ func (n *Server) getAccessLog(r *http.Request) (any, error) {
 	if err != nil {
 		return nil, err
 	}
-	pages, missing := rpc.OnEach(r.Context(), callAccessLog, n.present, nodes, q, n.ownAccessLog).Split()
-	if !q.Cursors.Has(cursorBegan) {
-		q.Cursors.Set(cursorBegan, strconv.FormatInt(began.UnixMilli(), 10))
+	pages, missing := rpc.OnEach(r.Context(), callAccessLog, n.present, nodes, q, n.localAccessLog).Split()
+	if !q.Cursors.Has(cursorStartTimeKey) {
+		q.Cursors.Set(cursorStartTimeKey, strconv.FormatInt(began.UnixMilli(), 10))
 	}
 	out := mergeAccessLogs(s, q, pages)
 	for id, why := range missing {
@@ -124,10 +124,10 @@ func accessEntry(s *state.State, node string, e accesslog.Entry) api.AccessEntry
 		Retries: e.Retries, Failure: string(e.Failure), WaitSeconds: e.Wait.Seconds()}
 }
 
-func (n *Server) ownAccessLog(_ context.Context, q accessQuery) (accessPage, error) {
+func (n *Server) localAccessLog(_ context.Context, q accessQuery) (accessPage, error) {
 	if position, err := strconv.ParseUint(q.Cursors.Get(n.cfg.Name), 10, 63); err == nil {
 		q.After = accesslog.Cursor(position)
-	} else if began, err := strconv.ParseInt(q.Cursors.Get(cursorBegan), 10, 64); err == nil { // this node has not answered before
+	} else if began, err := strconv.ParseInt(q.Cursors.Get(cursorStartTimeKey), 10, 64); err == nil { // this node has not answered before
 		q.Since = time.UnixMilli(began)
 	}
 	q.Limit = max(q.Limit, 1) // 0 would mean all
@@ -136,11 +136,11 @@ func (n *Server) ownAccessLog(_ context.Context, q accessQuery) (accessPage, err
 	return accessPage{fitting, end, len(entries) == q.Limit || len(fitting) < len(entries), q.SlowerThan}, err
 }
 
-// lastThatFit keeps clients with long paths from making an answer too large to be read.
+// lastThatFit returns the newest entries whose JSON fits into limit bytes, so that requests with long paths cannot make a response too large.
 func lastThatFit[T any](entries []T, limit int) []T {
 	size := 0
 	for i, e := range slices.Backward(entries) {
-		encoded, _ := json.Marshal(e) // it was decoded from JSON
+		encoded, _ := json.Marshal(e) // cannot fail, because the entry was decoded from JSON
 		if size += len(encoded); size > limit {
 			return entries[i+1:]
 		}

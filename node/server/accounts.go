@@ -27,7 +27,7 @@ func (n *deploys) checkLoginAccounts(ctx context.Context, s *state.State, p *pla
 			nodes = append(nodes, id)
 		}
 	}
-	asking, cancel := context.WithTimeout(ctx, queryTimeout(n.fsm, deployedPatience))
+	asking, cancel := context.WithTimeout(ctx, queryTimeout(n.fsm, deployedPackageTimeout))
 	defer cancel()
 	var machines []plan.MachineAccounts
 	for _, answer := range peer.Each(nodes, func(id string) ([]rights.Account, error) {

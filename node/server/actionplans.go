@@ -14,7 +14,8 @@ import (
 	"github.com/isonomia-mesh/isonomia/node/view"
 )
 
-// The plans of drain, snapshot and restore put into words what decideDrain, snapshotSource and decideRestore tell the actions.
+// The plans of drain, snapshot and restore describe, for the user, the same decisions that the actions use: decideDrain, snapshotSource and
+// decideRestore.
 
 type actionPlan struct{ api.ActionPlan }
 
@@ -67,19 +68,19 @@ func drainPlan(s *state.State, req api.DrainRequest, memory plan.MemoryUse, visi
 }
 
 func (n *Server) previewSnapshot(ctx context.Context, req api.SnapshotRequest) (api.ActionPlan, error) {
-	return n.previewOf(ctx, req.System, req.Service, func(s *state.State) (api.ActionPlan, error) {
+	return n.previewOnLeaderState(ctx, req.System, req.Service, func(s *state.State) (api.ActionPlan, error) {
 		r, err := snapshotSource(s, systemOf(req.System), req.Service)
 		if err != nil {
 			return api.ActionPlan{}, err
 		}
 		p := snapshotPlan(s, r, n.cfg.Agent.FrozenForSnapshot)
-		p.With = n.cutMates(s, r, req.With)
+		p.With = n.snapshotGroupMembers(s, r, req.With)
 		return p, nil
 	})
 }
 
-// previewOf makes a plan on the leader's State. Like the action, it waits while the service falls asleep or wakes.
-func (n *Server) previewOf(ctx context.Context, system, service string, preview func(*state.State) (api.ActionPlan, error)) (api.ActionPlan, error) {
+// previewOnLeaderState makes a plan on the leader's State. Like the action, it waits while the service falls asleep or wakes.
+func (n *Server) previewOnLeaderState(ctx context.Context, system, service string, preview func(*state.State) (api.ActionPlan, error)) (api.ActionPlan, error) {
 	return betweenCycles(ctx, n.fsm.State, systemOf(system), service, func() (api.ActionPlan, error) {
 		s, err := n.cfg.Replica.Read(ctx)
 		if err != nil {
@@ -124,20 +125,20 @@ func servicesOf(s *state.State, instances []string) string {
 func (n *Server) previewRestore(ctx context.Context, req api.RestoreRequest) (api.ActionPlan, error) {
 	req.System = systemOf(req.System)
 	n.awaitStart(ctx, req)
-	return n.previewOf(ctx, req.System, req.Service, func(s *state.State) (api.ActionPlan, error) {
+	return n.previewOnLeaderState(ctx, req.System, req.Service, func(s *state.State) (api.ActionPlan, error) {
 		p, err := restorePlan(n.withNomineeOf(ctx, s, req), req)
-		r, _ := reconcile.StateInstance(s, req.System, req.Service) // without it there is no promotion
-		n.warnOfHeir(ctx, s, r.DataKey(), &p)
+		r, _ := reconcile.StateInstance(s, req.System, req.Service) // on an error the plan has no promotion, so r is not used
+		n.warnOfCandidate(ctx, s, r.DataKey(), &p)
 		return p, err
 	})
 }
 
 func restorePlan(s *state.State, req api.RestoreRequest) (api.ActionPlan, error) {
-	req, err := atOneMoment(s, req)
+	req, err := resolveSnapshotGroup(s, req)
 	if err != nil {
 		return api.ActionPlan{}, err
 	}
-	s, req, _ = inPresentTerms(s, req)
+	s, req, _ = resolveFormerName(s, req)
 	d, err := decideRestore(s, req)
 	if err != nil {
 		return api.ActionPlan{}, err
@@ -169,7 +170,7 @@ func restorePlan(s *state.State, req api.RestoreRequest) (api.ActionPlan, error)
 		p.addReplacement(s, d)
 	}
 	if err == nil && d.Method != reconcile.RestoreByTakeOver {
-		err = p.addMates(s, snap, req.With)
+		err = p.addGroupMembers(s, snap, req.With)
 	}
 	return p.ActionPlan, err
 }
@@ -221,7 +222,7 @@ func (p *actionPlan) addTakeOver(s *state.State, d reconcile.RestorePlan, force 
 		p.warnf("%s may still be running on %s: switch that machine off if you can", r.Service, holder.Name)
 	}
 	in, _ := s.Intent(r.System, s.Systems.At(r.System).Intent)
-	moves, err := forecast(d.After(s), in, false)
+	moves, err := predictAPIPlan(d.After(s), in, false)
 	p.Plans = append(p.Plans, moves)
 	return err
 }

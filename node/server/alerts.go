@@ -18,7 +18,7 @@ func (n *Server) newAlerter() *alerts.Alerter {
 	return alerts.New(alerts.Config{Node: n.id.ID, File: filepath.Join(n.cfg.Dir, "outage.json"), AllowRoot: n.cfg.AllowRoot, Log: n.cfg.Log,
 		Replica: n.cfg.Replica, Known: n.known.State, Propose: n.Propose, Keys: n.cfg.Upkeep.ManagersKeys, ObserveCluster: n.observeCluster,
 		Emit: n.cfg.Emit, Emitted: func() []api.Event {
-			if n.cfg.Events == nil { // a program that only lists the routes needs none
+			if n.cfg.Events == nil { // nil in a program that only lists the routes
 				return nil
 			}
 			events, _ := n.cfg.Events.Tail(allLines)
@@ -62,7 +62,7 @@ func (n *Server) unmuteReceiver(r *http.Request) (any, error) {
 	return struct{}{}, n.alerts.ChangeReceiver(r.Context(), state.ConfigureAlerts{Unmute: r.PathValue("name")})
 }
 
-// testAlerts sends from this node if it can, because every raft server may have to.
+// testAlerts sends test messages from this node if it has the keys, because any raft server may have to send real alerts.
 func (n *Server) testAlerts(ctx context.Context, req api.AlertTestRequest) ([]api.AlertTest, error) {
 	send := func(ctx context.Context, req api.AlertTestRequest) ([]api.AlertTest, error) {
 		return n.alerts.Test(ctx, req.Name)
@@ -84,7 +84,7 @@ func (n *Server) deleteSilence(r *http.Request) (any, error) {
 	return struct{}{}, n.alerts.EndSilence(r.Context(), r.PathValue("id"), func(system string) error { return n.maySilence(r.Context(), system) })
 }
 
-// maySilence keeps deployers to silences that name one of their systems.
+// maySilence allows a deployer to create or end only silences that name one of the deployer's systems.
 func (n *Server) maySilence(ctx context.Context, system string) error {
 	id := access.Person(ctx)
 	if p, known := n.known.State().Principal(id); id == "" || p.Role == state.RoleAdmin || known && system != "" && p.May(system) {

@@ -200,10 +200,10 @@ func namesSystems(h http.Handler) http.Handler {
 // stateFor returns State as new as the request wants it: consistent=1 asks the leader first.
 func (n *Server) stateFor(r *http.Request) (*state.State, bool, error) {
 	if r.URL.Query().Get("consistent") == "" {
-		if !n.known.knowsNothing() {
+		if !n.known.hasNoState() {
 			return n.known.State(), true, nil
 		}
-		return nil, true, errKnowsNothing
+		return nil, true, errNoClusterState
 	}
 	s, err := n.cfg.Replica.Read(r.Context())
 	return s, false, err

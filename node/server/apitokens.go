@@ -56,7 +56,7 @@ func checkAPIToken(req api.AccessTokenRequest) error {
 	return nil
 }
 
-// postAPIToken makes a token, and shows its secret once. Apply holds it against the rights of its maker.
+// postAPIToken creates a token, and returns its secret only this once. Apply checks that the token has no more rights than its creator.
 func (n *Server) postAPIToken(r *http.Request) (any, error) {
 	ctx := r.Context()
 	req, err := decode[api.AccessTokenRequest](r)

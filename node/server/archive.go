@@ -224,7 +224,7 @@ func (n *Server) postCheck(r *http.Request) (any, error) {
 		return here(r.Context(), req)
 	}
 	var all []api.NodeCheck
-	for _, a := range rpc.OnEach(r.Context(), callCheck, n.nodes.Skipping(n.whyDown), nodesByName(n.known.State()), req, here) {
+	for _, a := range rpc.OnEach(r.Context(), callCheck, n.nodes.Skipping(n.skipReasonIfDown), nodesByName(n.known.State()), req, here) {
 		why := ""
 		switch {
 		case a.Err == nil && len(a.Value) == 1:

@@ -17,12 +17,12 @@ import (
 )
 
 const (
-	sharingTimeout = 15 * time.Second
-	watchedWorkers = 8 // whose round trips uploads heed, besides those of the voters
+	sharedRemoteCheckTimeout = 15 * time.Second
+	maxWatchedWorkers        = 8 // workers whose round-trip times throttle uploads, in addition to the voters
 )
 
 func (n *Server) newBackups() *backup.Manager {
-	return backup.New(backup.Config{Replica: n.cfg.Replica, Keys: n.cfg.Upkeep, Store: n.cfg.Store, RoundTrips: n.roundTrips, NotSharing: n.notSharing,
+	return backup.New(backup.Config{Replica: n.cfg.Replica, Keys: n.cfg.Upkeep, Store: n.cfg.Store, RoundTrips: n.roundTrips, NotSharing: n.managersWithoutRemoteDir,
 		Emit: n.cfg.Emit, Log: n.cfg.Log,
 		Sources: func(nodes []string) []snapshotstore.Source {
 			n.cfg.States.UseKey(n.fsm.State()) // the store verifies what they send
@@ -33,7 +33,7 @@ func (n *Server) newBackups() *backup.Manager {
 // Uploading returns the keys of the snapshots that this node is backing up.
 func (n *Server) Uploading() map[string]bool { return n.backups.Uploading() }
 
-// Depot returns this node's way to keep snapshots on remotes.
+// Depot returns the backup.Depot with which this node stores snapshots on backup remotes.
 func (n *Server) Depot() backup.Depot {
 	return backup.Depot{Manager: n.backups, Cluster: n.nodes, Dir: n.cfg.Dir}
 }
@@ -41,7 +41,7 @@ func (n *Server) Depot() backup.Depot {
 func (n *Server) roundTrips() map[string]time.Duration {
 	trips, voters := map[string]time.Duration{}, Voters(n.fsm)
 	for id, node := range n.fsm.State().Nodes.Refs("") {
-		if id == n.id.ID || node.Down || len(trips) >= watchedWorkers && !slices.Contains(voters, id) {
+		if id == n.id.ID || node.Down || len(trips) >= maxWatchedWorkers && !slices.Contains(voters, id) {
 			continue
 		}
 		if trip := n.cfg.Mesh.Latency(id); trip > 0 {
@@ -51,8 +51,8 @@ func (n *Server) roundTrips() map[string]time.Duration {
 	return trips
 }
 
-func (n *Server) notSharing(ctx context.Context, remote string) (names []string) {
-	ctx, cancel := context.WithTimeout(ctx, sharingTimeout)
+func (n *Server) managersWithoutRemoteDir(ctx context.Context, remote string) (names []string) {
+	ctx, cancel := context.WithTimeout(ctx, sharedRemoteCheckTimeout)
 	defer cancel()
 	s := n.fsm.State()
 	var managers []string

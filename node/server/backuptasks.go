@@ -23,9 +23,9 @@ import (
 )
 
 const (
-	// electionPatience is how long a command for remotes waits for a new leader.
-	electionPatience  = time.Minute
-	parallelSnapshots = 4
+	// electionWaitTimeout is how long a backup command waits for a new leader.
+	electionWaitTimeout = time.Minute
+	parallelSnapshots   = 4
 )
 
 // postBackupTask requests a task through the log, where any leader finds it, and waits for its outcome.
@@ -98,7 +98,7 @@ func remotesFor(s *state.State, task state.RemoteTask, req api.BackupRequest) (n
 	return nil, err
 }
 
-// snapshotAll takes a snapshot of each state that belongs in a backup. One that fails stops no other.
+// snapshotAll takes a snapshot of each service whose data belongs in a backup. A failure does not stop the other snapshots.
 func (n *Server) snapshotAll(r *http.Request, s *state.State, system string) []api.BackupOutcome {
 	states := slices.DeleteFunc(backup.ManagedStates(s), func(inst state.Instance) bool {
 		return system != "" && inst.System != system || s.Policy(inst.System, inst.Service).NotOffsite
@@ -114,13 +114,13 @@ func (n *Server) snapshotAll(r *http.Request, s *state.State, system string) []a
 			})
 		}
 	}
-	_ = g.Wait() // failures are outcomes
+	_ = g.Wait() // failures are reported in out
 
-	// These interrupt a program, which may be the server of another state.
-	cut := n.cutForBackup(r.Context(), states)
+	// The remaining snapshots interrupt a program, which may be the database server of another service, so they run one at a time.
+	cut := n.takeSnapshotGroupsForBackup(r.Context(), states)
 	for i, inst := range states {
 		if taken, ok := cut[inst.CustodyKey()]; ok {
-			out[i] = api.BackupOutcome{Name: inst.System + "/" + inst.Service, Summary: takenSummary(taken.Snapshot.Generation, taken.New)}
+			out[i] = api.BackupOutcome{Name: inst.System + "/" + inst.Service, Summary: snapshotSummary(taken.Snapshot.Generation, taken.New)}
 		} else if !inst.CopiesLive() {
 			out[i] = n.snapshotForBackup(r, s, inst)
 		}
@@ -128,10 +128,10 @@ func (n *Server) snapshotAll(r *http.Request, s *state.State, system string) []a
 	return out
 }
 
-const whyBackup = "backup"
+const snapshotReasonBackup = "backup"
 
-// cutForBackup cuts each application that has several stores, and returns their snapshots by component.
-func (n *Server) cutForBackup(ctx context.Context, states []state.Instance) map[string]agent.Taken {
+// takeSnapshotGroupsForBackup takes a snapshot group of each application with several volumes or databases, and returns the snapshots by component.
+func (n *Server) takeSnapshotGroupsForBackup(ctx context.Context, states []state.Instance) map[string]agent.Taken {
 	cut := map[string]agent.Taken{}
 	tried := map[string]bool{}
 	for _, listed := range states {
@@ -147,7 +147,7 @@ func (n *Server) cutForBackup(ctx context.Context, states []state.Instance) map[
 		for _, part := range parts {
 			tried[part.Key] = true
 		}
-		all, _ := n.cfg.Agent.TakeTogether(ctx, s, parts, whyBackup) // a store that has failed is tried alone, and then says why
+		all, _ := n.cfg.Agent.TakeTogether(ctx, s, parts, snapshotReasonBackup) // a service whose snapshot has failed is retried alone, which reports the error
 		for _, taken := range all {
 			cut[taken.Snapshot.CustodyKey()] = taken
 		}
@@ -155,7 +155,7 @@ func (n *Server) cutForBackup(ctx context.Context, states []state.Instance) map[
 	return cut
 }
 
-func takenSummary(generation uint64, isNew bool) string {
+func snapshotSummary(generation uint64, isNew bool) string {
 	if !isNew {
 		return fmt.Sprintf("snapshot %d, unchanged", generation)
 	}
@@ -176,12 +176,12 @@ func (n *Server) snapshotForBackup(r *http.Request, s *state.State, inst state.I
 		out.Summary = fmt.Sprintf("the service is stopped, so its newest snapshot is snapshot %d of %s; later writes are not included", snap.Generation, snap.At.UTC().Format(time.RFC3339))
 		return out
 	}
-	req := api.SnapshotRequest{System: inst.System, Service: inst.Service, Why: whyBackup}
+	req := api.SnapshotRequest{System: inst.System, Service: inst.Service, Why: snapshotReasonBackup}
 	if types.Of(inst.Spec.Type).Archives {
 		req.Why = agent.WhyArchive
 	}
 	var answer any
-	err := throughElections(r.Context(), func() (err error) {
+	err := retryDuringElections(r.Context(), func() (err error) {
 		answer, err = betweenCycles(r.Context(), n.fsm.State, req.System, req.Service, func() (any, error) { return n.snapshot(r, req) })
 		return err
 	})
@@ -190,12 +190,12 @@ func (n *Server) snapshotForBackup(r *http.Request, s *state.State, inst state.I
 		return out
 	}
 	taken, _ := answer.(api.SnapshotTaken)
-	out.Summary = takenSummary(taken.Generation, taken.New)
+	out.Summary = snapshotSummary(taken.Generation, taken.New)
 	return out
 }
 
-func throughElections(ctx context.Context, try func() error) (err error) {
-	wait.Retry(ctx, electionPatience, stepRetry, func() bool {
+func retryDuringElections(ctx context.Context, try func() error) (err error) {
+	wait.Retry(ctx, electionWaitTimeout, stepRetryDelay, func() bool {
 		err = try()
 		return err == nil || asError(err).Code != api.CodeNoQuorum && !errors.Is(err, raftfsm.ErrUncertain)
 	})
@@ -207,8 +207,8 @@ func (n *Server) requestTask(ctx context.Context, names []string, task state.Rem
 	for _, name := range names {
 		cmds = append(cmds, state.RequestTask{Name: name, Task: task})
 	}
-	err = throughElections(ctx, func() error {
-		ctx, cancel := context.WithTimeout(ctx, electionPatience)
+	err = retryDuringElections(ctx, func() error {
+		ctx, cancel := context.WithTimeout(ctx, electionWaitTimeout)
 		defer cancel()
 		results, err := n.fsm.Propose(ctx, cmds...)
 		if err == nil {
@@ -223,7 +223,7 @@ func (n *Server) awaitTask(ctx context.Context, names []string, task state.Remot
 	changed, stop := n.fsm.Watch()
 	defer stop()
 	out, ended := make([]api.BackupOutcome, len(names)), make([]bool, len(names))
-	for led := time.Now(); ctx.Err() == nil && time.Since(led) < electionPatience; wait.For(ctx, stepRetry, changed) {
+	for led := time.Now(); ctx.Err() == nil && time.Since(led) < electionWaitTimeout; wait.For(ctx, stepRetryDelay, changed) {
 		for i, name := range names {
 			if !ended[i] {
 				out[i], ended[i] = backup.Outcome(n.fsm.State(), name, task, requested)

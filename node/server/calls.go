@@ -24,29 +24,29 @@ import (
 	"github.com/isonomia-mesh/isonomia/node/internal/net/visitors"
 )
 
-// leaderPatience covers an election and a commit.
-const leaderPatience = 10 * time.Second
+// leaderCallTimeout is long enough for an election and a commit.
+const leaderCallTimeout = 10 * time.Second
 
-// What only a node itself knows. Workers show status and make plans, too.
+// Calls for facts that only a node itself knows. Any member may make them, because workers also show status and compute plans.
 var (
-	callObserved     = rpc.Call[rpc.None, map[string]agent.Observation]{Pattern: "GET /observed", From: rpc.Members, Idempotent: true}
-	callUnanswered   = rpc.Call[uint64, map[string]string]{Pattern: "GET /unanswered", From: rpc.Members, Idempotent: true}
-	callOutage       = rpc.Call[rpc.None, alerts.Outage]{Pattern: "GET /outage", From: rpc.Members, Idempotent: true}
-	callAddresses    = rpc.Call[rpc.None, []keeper.AddressStatus]{Pattern: "GET /addresses", From: rpc.Members, Idempotent: true, Timeout: observePatience}
-	callUsage        = rpc.Call[struct{}, usage.Reading]{Pattern: "POST /usage", From: rpc.Members, Idempotent: true, Timeout: observePatience}
-	callUsageHistory = rpc.Call[usage.Query, api.UsageSeries]{Pattern: "POST /usage/history", From: rpc.Members, Idempotent: true, Timeout: observePatience}
-	callUsageReport  = rpc.Call[usage.ReportQuery, usage.Report]{Pattern: "POST /usage/report", From: rpc.Members, Idempotent: true, Timeout: reportPatience}
-	callListener     = rpc.Call[struct{}, health.Listener]{Pattern: "POST /https", From: rpc.Members, Idempotent: true, Timeout: observePatience}
-	callProxy        = rpc.Call[struct{}, health.Proxy]{Pattern: "POST /proxy", From: rpc.Members, Idempotent: true, Timeout: observePatience}
-	callVisits       = rpc.Call[struct{}, serving.Visits]{Pattern: "POST /visits", From: rpc.Members, Idempotent: true, Timeout: observePatience}
-	callTally        = rpc.Call[health.TallyQuery, health.Tallies]{Pattern: "POST /tally", From: rpc.Members, Idempotent: true, Timeout: observePatience}
-	callPressure     = rpc.Call[struct{}, health.Pressure]{Pattern: "POST /pressure", From: rpc.Members, Idempotent: true}
-	callMetrics      = rpc.Call[bool, []byte]{Pattern: "POST /metrics", From: rpc.Members, Idempotent: true}
-	callRoundTrip    = rpc.Call[string, time.Duration]{Pattern: "POST /round-trip", From: rpc.Members, Idempotent: true, Timeout: observePatience}
-	callWithFiles    = rpc.Call[[]string, []string]{Pattern: "POST /with-files", From: rpc.Members, Idempotent: true}
+	callObserved            = rpc.Call[rpc.None, map[string]agent.Observation]{Pattern: "GET /observed", From: rpc.Members, Idempotent: true}
+	callUnanswered          = rpc.Call[uint64, map[string]string]{Pattern: "GET /unanswered", From: rpc.Members, Idempotent: true}
+	callOutage              = rpc.Call[rpc.None, alerts.Outage]{Pattern: "GET /outage", From: rpc.Members, Idempotent: true}
+	callAddresses           = rpc.Call[rpc.None, []keeper.AddressStatus]{Pattern: "GET /addresses", From: rpc.Members, Idempotent: true, Timeout: observePatience}
+	callUsage               = rpc.Call[struct{}, usage.Reading]{Pattern: "POST /usage", From: rpc.Members, Idempotent: true, Timeout: observePatience}
+	callUsageHistory        = rpc.Call[usage.Query, api.UsageSeries]{Pattern: "POST /usage/history", From: rpc.Members, Idempotent: true, Timeout: observePatience}
+	callUsageReport         = rpc.Call[usage.ReportQuery, usage.Report]{Pattern: "POST /usage/report", From: rpc.Members, Idempotent: true, Timeout: usageReportTimeout}
+	callListener            = rpc.Call[struct{}, health.Listener]{Pattern: "POST /https", From: rpc.Members, Idempotent: true, Timeout: observePatience}
+	callProxy               = rpc.Call[struct{}, health.Proxy]{Pattern: "POST /proxy", From: rpc.Members, Idempotent: true, Timeout: observePatience}
+	callIngressReachability = rpc.Call[struct{}, serving.Visits]{Pattern: "POST /visits", From: rpc.Members, Idempotent: true, Timeout: observePatience}
+	callTally               = rpc.Call[health.TallyQuery, health.Tallies]{Pattern: "POST /tally", From: rpc.Members, Idempotent: true, Timeout: observePatience}
+	callPressure            = rpc.Call[struct{}, health.Pressure]{Pattern: "POST /pressure", From: rpc.Members, Idempotent: true}
+	callMetrics             = rpc.Call[bool, []byte]{Pattern: "POST /metrics", From: rpc.Members, Idempotent: true}
+	callRoundTrip           = rpc.Call[string, time.Duration]{Pattern: "POST /round-trip", From: rpc.Members, Idempotent: true, Timeout: observePatience}
+	callInstancesWithFiles  = rpc.Call[[]string, []string]{Pattern: "POST /with-files", From: rpc.Members, Idempotent: true}
 )
 
-// What tells of a node's files, clients or memory.
+// Calls that reveal a node's files, clients or memory. Only managers may make them.
 var (
 	callForecast         = rpc.Call[map[string]budget.Allowance, map[string]budget.Forecast]{Pattern: "POST /forecast", From: rpc.Managers, Idempotent: true}
 	callPaths            = rpc.Call[[]string, map[string]plan.PathFacts]{Pattern: "POST /paths", From: rpc.Managers, Idempotent: true}
@@ -54,14 +54,14 @@ var (
 	callComponents       = rpc.Call[string, map[string]bool]{Pattern: "POST /components", From: rpc.Managers, Idempotent: true, Timeout: observePatience}
 	callOrphans          = rpc.Call[volumes.Change, []volumes.Orphan]{Pattern: "POST /orphans", From: rpc.Managers, Idempotent: true}
 	callLoginDatabases   = rpc.Call[string, []string]{Pattern: "POST /databases-with-logins", From: rpc.Managers, Idempotent: true, Timeout: observePatience}
-	callRemarks          = rpc.Call[remarksRequest, api.Restored]{Pattern: "POST /restore-remarks", From: rpc.Managers, Idempotent: true}
+	callRestoreRemarks   = rpc.Call[remarksRequest, api.Restored]{Pattern: "POST /restore-remarks", From: rpc.Managers, Idempotent: true}
 	callSharesRemote     = rpc.Call[rpc.Text, rpc.None]{Pattern: "POST /shares-remote", From: rpc.Managers, Idempotent: true}
-	callAccessLog        = rpc.Call[accessQuery, accessPage]{Pattern: "POST /access-log", From: rpc.Managers, Idempotent: true, Timeout: accessLogPatience}
+	callAccessLog        = rpc.Call[accessQuery, accessPage]{Pattern: "POST /access-log", From: rpc.Managers, Idempotent: true, Timeout: accessLogTimeout}
 	callServiceMetrics   = rpc.Call[rpc.Text, []byte]{Pattern: "POST /service-metrics", From: rpc.Managers, Idempotent: true}
 	callTakenPorts       = rpc.Call[bool, []string]{Pattern: "POST /taken-ports", From: rpc.Managers, Idempotent: true, Timeout: observePatience}
 	callMachineAddresses = rpc.Call[struct{}, []netip.Addr]{Pattern: "POST /machine-addresses", From: rpc.Managers, Idempotent: true, Timeout: observePatience}
-	callKnock            = rpc.Call[[]netip.AddrPort, []netip.AddrPort]{Pattern: "POST /knock", From: rpc.Managers, Idempotent: true, Timeout: visitors.KnockPatience}
-	callDisk             = rpc.Call[struct{}, api.NodeDisk]{Pattern: "POST /disk", From: rpc.Managers, Idempotent: true, Timeout: diskPatience}
+	callProbePorts       = rpc.Call[[]netip.AddrPort, []netip.AddrPort]{Pattern: "POST /knock", From: rpc.Managers, Idempotent: true, Timeout: visitors.KnockPatience}
+	callDisk             = rpc.Call[struct{}, api.NodeDisk]{Pattern: "POST /disk", From: rpc.Managers, Idempotent: true, Timeout: diskUsageTimeout}
 	callProfile          = rpc.Call[profileRequest, []byte]{Pattern: "POST /profile", From: rpc.Managers}
 )
 
@@ -72,26 +72,26 @@ var callStoreUnused = rpc.Call[string, struct{}]{Pattern: "POST /store-unused", 
 var (
 	callHandover        = rpc.Call[rpc.None, rpc.None]{Pattern: "POST /handover", From: rpc.Managers}
 	callShun            = rpc.Call[rpc.Text, rpc.None]{Pattern: "POST /shun", From: rpc.Managers, Idempotent: true}
-	callStateKey        = rpc.Call[string, uint64]{Pattern: "POST /state-key", From: rpc.Concerned, Idempotent: true, Timeout: leaderPatience}
+	callStateKey        = rpc.Call[string, uint64]{Pattern: "POST /state-key", From: rpc.Concerned, Idempotent: true, Timeout: leaderCallTimeout}
 	callChallenges      = rpc.Call[uint64, struct{}]{Pattern: "POST /challenges", From: rpc.Managers, Idempotent: true}
 	callCertificateKeys = rpc.Call[[]string, map[string]routing.Certificate]{Pattern: "POST /certificate-keys", From: rpc.Concerned, Idempotent: true}
 )
 
 // Routes that are forwarded to the leader. Those that wait for a remote or a receiver have no Timeout.
 var (
-	// The proposal's id makes it idempotent.
+	// The proposal's id makes a retry idempotent.
 	callCompose = rpc.Call[origin, api.DeployReply]{Pattern: "POST /v1/compose", From: rpc.AsRoute, Idempotent: true, Timeout: 20 * time.Second, FirstTry: 5 * time.Second}
-	// The same value makes no new version.
-	callSetSecret  = rpc.Call[api.SecretRequest, api.SecretSet]{Pattern: "POST /v1/secrets", From: rpc.AsRoute, Idempotent: true, Timeout: leaderPatience}
-	callSetSecrets = rpc.Call[api.SecretsRequest, []api.SecretSet]{Pattern: "POST /v1/secrets/import", From: rpc.AsRoute, Idempotent: true, Timeout: leaderPatience}
+	// Idempotent, because setting the same value creates no new version.
+	callSetSecret  = rpc.Call[api.SecretRequest, api.SecretSet]{Pattern: "POST /v1/secrets", From: rpc.AsRoute, Idempotent: true, Timeout: leaderCallTimeout}
+	callSetSecrets = rpc.Call[api.SecretsRequest, []api.SecretSet]{Pattern: "POST /v1/secrets/import", From: rpc.AsRoute, Idempotent: true, Timeout: leaderCallTimeout}
 
-	callReveal              = rpc.Call[api.SecretRequest, api.SecretValue]{Pattern: "POST /v1/secrets/reveal", From: rpc.AsRoute, Idempotent: true, Timeout: leaderPatience}
-	callProject             = rpc.Call[api.ProjectRequest, api.DeployedProject]{Pattern: "POST /v1/project", From: rpc.AsRoute, Idempotent: true, Timeout: leaderPatience}
-	callNewRecovery         = rpc.Call[struct{}, api.RecoveryKey]{Pattern: "POST /v1/recovery-key", From: rpc.AsRoute, Timeout: leaderPatience}
-	callConfirmRecovery     = rpc.Call[api.ConfirmRecoveryRequest, api.RecoveryConfirmation]{Pattern: "POST /v1/recovery-key/confirm", From: rpc.AsRoute, Timeout: leaderPatience}
-	callCertificateSettings = rpc.Call[api.CertificateSettingsRequest, api.CertificateSettings]{Pattern: "POST /v1/certificates/settings", From: rpc.AsRoute, Timeout: leaderPatience}
-	callAddReceiver         = rpc.Call[api.ReceiverRequest, api.ReceiverAdded]{Pattern: "POST /v1/alerts/receivers", From: rpc.AsRoute, Timeout: leaderPatience}
-	callAcceptShrink        = rpc.Call[api.DrillRequest, api.AcceptedShrink]{Pattern: "POST /v1/drills/accept", From: rpc.AsRoute, Timeout: leaderPatience}
+	callReveal              = rpc.Call[api.SecretRequest, api.SecretValue]{Pattern: "POST /v1/secrets/reveal", From: rpc.AsRoute, Idempotent: true, Timeout: leaderCallTimeout}
+	callProject             = rpc.Call[api.ProjectRequest, api.DeployedProject]{Pattern: "POST /v1/project", From: rpc.AsRoute, Idempotent: true, Timeout: leaderCallTimeout}
+	callNewRecovery         = rpc.Call[struct{}, api.RecoveryKey]{Pattern: "POST /v1/recovery-key", From: rpc.AsRoute, Timeout: leaderCallTimeout}
+	callConfirmRecovery     = rpc.Call[api.ConfirmRecoveryRequest, api.RecoveryConfirmation]{Pattern: "POST /v1/recovery-key/confirm", From: rpc.AsRoute, Timeout: leaderCallTimeout}
+	callCertificateSettings = rpc.Call[api.CertificateSettingsRequest, api.CertificateSettings]{Pattern: "POST /v1/certificates/settings", From: rpc.AsRoute, Timeout: leaderCallTimeout}
+	callAddReceiver         = rpc.Call[api.ReceiverRequest, api.ReceiverAdded]{Pattern: "POST /v1/alerts/receivers", From: rpc.AsRoute, Timeout: leaderCallTimeout}
+	callAcceptShrink        = rpc.Call[api.DrillRequest, api.AcceptedShrink]{Pattern: "POST /v1/drills/accept", From: rpc.AsRoute, Timeout: leaderCallTimeout}
 	callTestAlerts          = rpc.Call[api.AlertTestRequest, []api.AlertTest]{Pattern: "POST /v1/alerts/test", From: rpc.AsRoute}
 	callDrill               = rpc.Call[api.DrillRequest, rpc.Stream]{Pattern: "POST /v1/drills", From: rpc.AsRoute}
 	callAddRemote           = rpc.Call[api.RemoteRequest, api.RemoteChanged]{Pattern: "POST /v1/backup/remotes", From: rpc.AsRoute}
@@ -124,7 +124,7 @@ var (
 // linesCall is answered with one JSON value per line.
 type linesCall = rpc.Call[rpc.None, rpc.Stream]
 
-func newCluster(cfg Config, known *knowledge) rpc.Cluster {
+func newCluster(cfg Config, known *localKnowledge) rpc.Cluster {
 	return rpc.Cluster{Self: cfg.Identity.ID, Peers: cfg.Peers, Raft: cfg.Replica, AsError: asError,
 		Name:         func(id string) string { return known.State().NodeName(id) },
 		QueryTimeout: func(lan time.Duration) time.Duration { return queryTimeout(known.fsm, lan) }}
@@ -132,20 +132,20 @@ func newCluster(cfg Config, known *knowledge) rpc.Cluster {
 
 const errIsDown = rpc.AbsentError("it is down")
 
-// whyDown is the reason to skip a node in work that is worth a wait.
-func (n *Server) whyDown(id string) string {
+// skipReasonIfDown returns why to skip a node, or "". Unlike skipReasonIfUnresponsive it skips only nodes that are down, for work that may wait.
+func (n *Server) skipReasonIfDown(id string) string {
 	if n.known.State().Nodes.At(id).Down {
 		return errIsDown.Error()
 	}
 	return ""
 }
 
-// whyGone returns why it is no use to ask a node for a prompt answer, or "".
-func (n *Server) whyGone(id string) string {
+// skipReasonIfUnresponsive returns why a node cannot be expected to answer promptly, or "".
+func (n *Server) skipReasonIfUnresponsive(id string) string {
 	node := n.known.State().Nodes.At(id)
 	switch {
 	case id == n.id.ID:
-	case n.fsm.Leader() == "": // State learns of neither deaths nor returns
+	case n.fsm.Leader() == "": // without a leader State is not updated when nodes fail or return, so use gossip
 		if n.cfg.Mesh.Status(id) != mesh.StatusAlive {
 			return rpc.Silent
 		}

@@ -61,7 +61,7 @@ func (n *Server) renewCertificate(ctx context.Context, req api.RenewRequest) (ap
 func (n *Server) setCertificateSettings(ctx context.Context, req api.CertificateSettingsRequest) (api.CertificateSettings, error) {
 	out, err := rpc.OnLeader(ctx, callCertificateSettings, n.nodes, req, n.certificates.Configure)
 	if err == nil {
-		_, _ = n.cfg.Replica.Read(ctx) // so that the next plan on this node knows them
+		_, _ = n.cfg.Replica.Read(ctx) // so that the next plan on this node sees the new settings
 	}
 	return out, err
 }

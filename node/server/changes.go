@@ -15,7 +15,7 @@ import (
 )
 
 const (
-	changesApart = 200 * time.Millisecond // a burst of changes becomes one line
+	minChangeEventInterval = 200 * time.Millisecond // a burst of changes becomes one line
 
 	// Health is not in State, so the nodes are polled; those of a large cluster less often.
 	leastPollInterval = 500 * time.Millisecond
@@ -23,21 +23,21 @@ const (
 	pollPerInstance   = 500 * time.Microsecond
 )
 
-// getChanges sends a line whenever a query may have another answer.
+// getChanges streams a line whenever the answer to an API query may have changed.
 func (n *Server) getChanges(w http.ResponseWriter, r *http.Request) {
 	ctx := r.Context()
 	applied, stop := n.fsm.Watch()
 	defer stop()
 	observed, out := n.watchHealth(ctx), newLines(w)
 	var last api.ChangeEvent
-	for changed := true; ctx.Err() == nil && access.MaySee(ctx, n.known.State(), ""); { // a revocation ends it
+	for changed := true; ctx.Err() == nil && access.MaySee(ctx, n.known.State(), ""); { // revoking the caller's access ends the stream
 		ev := n.changeEvent()
 		ev.Changed = changed || ev.Index != last.Index || ev.Leader != last.Leader || ev.Stale != last.Stale
 		if ev.Changed || ev.At.Sub(last.At) >= api.ChangesHeartbeat {
 			if last = ev; out.send(ev) != nil {
 				return
 			}
-			wait.For(ctx, changesApart)
+			wait.For(ctx, minChangeEventInterval)
 		}
 		changed = false
 		select {
@@ -83,7 +83,7 @@ func (n *Server) watchHealth(ctx context.Context) <-chan struct{} {
 	return changed
 }
 
-// healthPoll is the last poll of the nodes. Listeners renew it, so there is none without them.
+// healthPoll caches the last health poll of the nodes. Only clients of getChanges renew it, so no polling happens without them.
 type healthPoll struct {
 	mu      sync.Mutex // held during a poll
 	digests map[string]uint64
@@ -103,8 +103,8 @@ func (n *Server) pollHealth(ctx context.Context) (digests map[string]uint64, exp
 
 var digestSeed = maphash.MakeSeed()
 
-// digestHealth returns a digest of what people see besides State, by system; "" is the cluster. It omits what changes
-// all the time: round trips, traffic, and the durations in messages.
+// digestHealth returns, by system, a hash of the visible facts that are not in State; the key "" is the cluster. It omits what changes all the time:
+// round trips, traffic, and the durations in messages.
 func (n *Server) digestHealth(ctx context.Context, s *state.State) map[string]uint64 {
 	var systems []string
 	for name := range s.Systems.All() {

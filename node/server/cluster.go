@@ -54,7 +54,7 @@ func (n *Server) configure(ctx context.Context, to api.Settings) (api.Cluster, e
 
 // handleReach probes a node on behalf of the leader, which does not hear it.
 func (n *Server) handleReach(ctx context.Context, id rpc.Text) (rpc.None, error) {
-	const longest = 15 * time.Second // the leader hangs up sooner
+	const longest = 15 * time.Second // the leader normally cancels sooner
 	ctx, cancel := context.WithTimeout(ctx, longest)
 	defer cancel()
 	return rpc.None{}, n.cfg.Mesh.Probe(ctx, string(id))

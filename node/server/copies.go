@@ -19,8 +19,8 @@ func (n *Server) getCopies(r *http.Request) (any, error) {
 		return nil, err
 	}
 	system := systemOf(r.URL.Query().Get("system"))
-	all := listable(s, s.AllCopies(system+"/"))
-	out := append(describeCopies(s, all), n.leftovers(r.Context(), s, system, nodesByName(s), all)...)
+	all := listableCopies(s, s.AllCopies(system+"/"))
+	out := append(describeCopies(s, all), n.leftoverCopies(r.Context(), s, system, nodesByName(s), all)...)
 	if service := r.URL.Query().Get("service"); service != "" {
 		set, _ := s.DataSetCalled(system, service)
 		out = slices.DeleteFunc(out, func(x api.DataCopy) bool {
@@ -32,8 +32,8 @@ func (n *Server) getCopies(r *http.Request) (any, error) {
 	return out, nil
 }
 
-// listable leaves out what other copies stand for: a database in its server, the disk of mirrored states, and the earlier parts of a chain.
-func listable(s *state.State, all state.Copies) state.Copies {
+// listableCopies omits copies that others include: a database inside its server, the mirror disk itself, and earlier parts of a WAL chain.
+func listableCopies(s *state.State, all state.Copies) state.Copies {
 	return all.Where(func(x state.Copy) bool {
 		if x.Kind == state.CopySnapshot {
 			return !plan.Superseded(s, *x.Snapshot)
@@ -66,9 +66,9 @@ func describeCopy(s *state.State, x state.Copy, only bool) api.DataCopy {
 	return out
 }
 
-// leftovers returns the files of which only their nodes know.
-func (n *Server) leftovers(ctx context.Context, s *state.State, system string, nodes []string, known state.Copies) (out []api.DataCopy) {
-	for _, a := range rpc.OnEach(ctx, callComponents, n.nodes.Skipping(n.whyGone), nodes, system, n.cfg.Agent.Garbage.Components) {
+// leftoverCopies asks the nodes for old copies of data that State does not record.
+func (n *Server) leftoverCopies(ctx context.Context, s *state.State, system string, nodes []string, known state.Copies) (out []api.DataCopy) {
+	for _, a := range rpc.OnEach(ctx, callComponents, n.nodes.Skipping(n.skipReasonIfUnresponsive), nodes, system, n.cfg.Agent.Garbage.Components) {
 		for _, component := range state.SortedKeys(a.Value) {
 			isListed := slices.ContainsFunc(known, func(x state.Copy) bool {
 				return x.Component == component && x.Node == a.Node && !x.IsStored()
@@ -84,14 +84,14 @@ func (n *Server) leftovers(ctx context.Context, s *state.State, system string, n
 	return out
 }
 
-// onlyOn returns the copies whose data would go with a node.
-func (n *Server) onlyOn(ctx context.Context, s *state.State, node state.Node) (lost []api.DataCopy) {
-	all := listable(s, s.AllCopies(""))
+// copiesOnlyOn returns the copies whose data would be lost with the node.
+func (n *Server) copiesOnlyOn(ctx context.Context, s *state.State, node state.Node) (lost []api.DataCopy) {
+	all := listableCopies(s, s.AllCopies(""))
 	for _, x := range all.LostWithout(state.On(node.ID)) {
 		lost = append(lost, describeCopy(s, x, true))
 	}
-	for _, system := range plan.LackWrites(s, node.ID) { // elsewhere the live data contain what moves have left
-		files := n.leftovers(ctx, s, system, []string{node.ID}, all)
+	for _, system := range plan.LackWrites(s, node.ID) { // in other systems, the live data contains everything that moves have left behind
+		files := n.leftoverCopies(ctx, s, system, []string{node.ID}, all)
 		lost = append(lost, slices.DeleteFunc(files, func(x api.DataCopy) bool { return !x.Only })...)
 	}
 	slices.SortStableFunc(lost, func(a, b api.DataCopy) int {

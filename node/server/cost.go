@@ -14,8 +14,8 @@ import (
 	"github.com/isonomia-mesh/isonomia/node/view"
 )
 
-// plannedCost returns what a dead node would cost after a change, and the warnings that go with that. It also adds to the plan how large
-// a new mirror will be, which depends on the same choice of nodes.
+// plannedCost returns the downtime and data loss that a node failure would cause after a change, with warnings. It also adds a new mirror's size to
+// the plan, because that depends on the same choice of nodes.
 func (n *deploys) plannedCost(ctx context.Context, s *state.State, u *change, voters plan.Voters) (*api.FailureCost, []string) {
 	d := u.draft
 	in, isAdjustment := s.Intent(u.plan.System, d.Intent)
@@ -41,10 +41,10 @@ func (n *deploys) plannedCost(ctx context.Context, s *state.State, u *change, vo
 	if isAdjustment {
 		return cost, nil
 	}
-	return cost, append(stakes.Disagreements(in.Source), n.warnOfDistance(ctx, s, u.plan, stakes)...)
+	return cost, append(stakes.Disagreements(in.Source), n.mirrorLatencyWarnings(ctx, s, u.plan, stakes)...)
 }
 
-// keepsProtection reports whether a dead node would cost as much after a change as before it. after is the plannedCost.
+// keepsProtection reports whether a node failure would cost the same downtime and data after a change as before. after comes from plannedCost.
 func keepsProtection(s *state.State, u change, after *api.FailureCost, voters plan.Voters) bool {
 	switch u.draft.Kind {
 	case state.KindRestart, state.KindStop, state.KindStart, state.KindRun:
@@ -68,7 +68,7 @@ func sameProtection(a, b *api.FailureCost) bool {
 	return sameDowntime && sameLoss
 }
 
-// presentCost returns what the death of these nodes would cost a system now. Without nodes, it is that of any one.
+// presentCost returns the downtime and data loss if these nodes failed now. Without nodes, it considers the failure of any one node.
 func presentCost(s *state.State, system string, voters plan.Voters, dead ...string) *api.FailureCost {
 	stakes := plan.StakesOf(ParseModel, s, system, voters, time.Now())
 	in, _ := s.Intent(system, s.Systems.At(system).Intent)
@@ -81,9 +81,9 @@ func presentCost(s *state.State, system string, voters plan.Voters, dead ...stri
 	return view.FailureCost(s, in, stakes.CostOf(dead...), dead...)
 }
 
-// costCache keeps those who poll the status from parsing a model each time.
+// costCache caches each system's failure cost, so that polling the status does not parse the model each time.
 type costCache struct {
-	bySystem sync.Map // of cachedCost
+	bySystem sync.Map // values are cachedCost
 }
 
 type cachedCost struct {
@@ -98,8 +98,8 @@ type costInputs struct {
 	voters string
 }
 
-// costLife bounds the use of a cached cost, because copies grow old without a change of State.
-const costLife = 10 * time.Second
+// costCacheTTL bounds the use of a cached cost, because copies grow old without a change of State.
+const costCacheTTL = 10 * time.Second
 
 func (c *costCache) of(s *state.State, system string, voters plan.Voters) *api.FailureCost {
 	sys, deployed := s.Systems.Get(system)
@@ -112,7 +112,7 @@ func (c *costCache) of(s *state.State, system string, voters plan.Voters) *api.F
 	}
 	entry, _ := c.bySystem.Load(system)
 	had, _ := entry.(cachedCost)
-	if had.inputs != inputs || time.Since(had.at) > costLife {
+	if had.inputs != inputs || time.Since(had.at) > costCacheTTL {
 		had = cachedCost{inputs, time.Now(), presentCost(s, system, voters)}
 		c.bySystem.Store(system, had)
 	}

@@ -14,23 +14,23 @@ import (
 // afterParam asks a node to begin a followed stream after a time of its clock. Earlier releases begin at once.
 const afterParam = "after"
 
-// cursors has the time of the newest line from each node. A followed stream goes on from there, so that it misses nothing
+// streamCursors has the time of the newest line from each node. A followed stream goes on from there, so that it misses nothing
 // that was written while it was being opened, or was broken.
-type cursors struct {
+type streamCursors struct {
 	mu     sync.Mutex
-	newest map[string]time.Time // by name
-	began  time.Time            // for nodes that have sent no line; zero: their present
+	newest map[string]time.Time // by node name
+	began  time.Time            // cursor for nodes that have sent no line; if zero, each node starts at its current time
 }
 
-func newCursors(tail int) *cursors {
-	c := &cursors{newest: map[string]time.Time{}}
-	if tail > 0 { // without a tail, a clock that is ahead would bring old lines
+func newCursors(tail int) *streamCursors {
+	c := &streamCursors{newest: map[string]time.Time{}}
+	if tail > 0 { // only with a tail: otherwise a node whose clock is ahead would send old lines
 		c.began = time.Now()
 	}
 	return c
 }
 
-func (c *cursors) saw(node string, at time.Time) {
+func (c *streamCursors) advance(node string, at time.Time) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	if at.After(c.newest[node]) {
@@ -38,14 +38,14 @@ func (c *cursors) saw(node string, at time.Time) {
 	}
 }
 
-func (c *cursors) of(node string) time.Time {
+func (c *streamCursors) of(node string) time.Time {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	return cmp.Or(c.newest[node], c.began)
 }
 
-// resuming returns the call with which to follow a node from its cursor.
-func (c *cursors) resuming(call linesCall, query url.Values) func(node string) linesCall {
+// resumeCall returns the call with which to follow a node from its cursor.
+func (c *streamCursors) resumeCall(call linesCall, query url.Values) func(node string) linesCall {
 	return func(node string) linesCall {
 		v := maps.Clone(query)
 		v.Set(afterParam, c.of(node).Format(time.RFC3339Nano))
@@ -53,10 +53,10 @@ func (c *cursors) resuming(call linesCall, query url.Values) func(node string) l
 	}
 }
 
-// watching passes lines on, and notes their times.
-func (c *cursors) watching(all logLines) logLines {
+// trackLines passes lines on, and notes their times.
+func (c *streamCursors) trackLines(all logLines) logLines {
 	return func(yield func(api.LogLine) bool) {
-		all(func(l api.LogLine) bool { c.saw(l.Node, l.At); return yield(l) })
+		all(func(l api.LogLine) bool { c.advance(l.Node, l.At); return yield(l) })
 	}
 }
 

@@ -91,7 +91,7 @@ func planWithSecrets(s *state.State, req api.DeployRequest, schemas map[string]s
 }
 
 func planDeploy(s *state.State, system string, req api.PlanRequest, schemas map[string]state.Schema) (change, error) {
-	if err := checkMemory(req.Files, confine.AvailableMemory); err != nil {
+	if err := checkModelFitsMemory(req.Files, confine.AvailableMemory); err != nil {
 		return change{}, err
 	}
 	source, err := sourceOf(s, system, req)

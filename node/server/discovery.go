@@ -43,7 +43,7 @@ func (n *Server) getServiceTargets(r *http.Request) (any, error) {
 
 // getServiceMetrics passes on what an instance serves at its metrics path.
 func (n *Server) getServiceMetrics(w http.ResponseWriter, r *http.Request, instance string) {
-	ctx, cancel := context.WithTimeout(r.Context(), scrapePatience)
+	ctx, cancel := context.WithTimeout(r.Context(), scrapeTimeout)
 	defer cancel()
 	var text []byte
 	id, err := n.nodeParam(r)
@@ -83,13 +83,13 @@ func noTarget(instance string) error {
 	return &api.Error{Code: api.CodeNotFound, Message: fmt.Sprintf("the node has no active instance %.200q with metrics", instance), Hint: "See /v1/discovery/services?agents=1."}
 }
 
-// endpointCache keeps discovery from parsing a model more than once.
+// endpointCache caches each system's metrics endpoints, so that service discovery parses a model only once.
 type endpointCache struct {
 	mu       sync.Mutex
-	bySystem map[string]endpointsOf
+	bySystem map[string]cachedEndpoints
 }
 
-type endpointsOf struct {
+type cachedEndpoints struct {
 	intent    uint64
 	endpoints []metrics.Endpoint
 }
@@ -98,7 +98,7 @@ func (c *endpointCache) of(s *state.State, system string) []metrics.Endpoint {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	if in, _ := s.Intent(system, s.Systems.At(system).Intent); c.bySystem[system].intent != in.Number {
-		found := endpointsOf{intent: in.Number}
+		found := cachedEndpoints{intent: in.Number}
 		if m, _ := plan.StoredModel(ParseModel, s, in); m != nil {
 			found.endpoints = metrics.Endpoints(m)
 		}

@@ -16,8 +16,8 @@ import (
 	"github.com/isonomia-mesh/isonomia/node/internal/api/rpc"
 )
 
-// diskPatience covers a look at every file of a node.
-const diskPatience = 5 * time.Minute
+// diskUsageTimeout is long enough for a node to scan all its files.
+const diskUsageTimeout = 5 * time.Minute
 
 func (n *Server) getDisks(r *http.Request) (any, error) {
 	s := n.known.State()
@@ -29,8 +29,8 @@ func (n *Server) getDisks(r *http.Request) (any, error) {
 		}
 		nodes = []string{id}
 	}
-	disks, missing := rpc.OnEach(r.Context(), callDisk, n.present, nodes, struct{}{}, n.ownDisk).Split()
-	tellReplicas(disks)
+	disks, missing := rpc.OnEach(r.Context(), callDisk, n.present, nodes, struct{}{}, n.localDiskUsage).Split()
+	copyMirrorUsageToReplicas(disks)
 	all := []api.NodeDisk{}
 	for _, id := range nodes {
 		d := disks[id]
@@ -45,7 +45,7 @@ func (n *Server) getDisks(r *http.Request) (any, error) {
 	return all, nil
 }
 
-func (n *Server) ownDisk(ctx context.Context, _ struct{}) (api.NodeDisk, error) {
+func (n *Server) localDiskUsage(ctx context.Context, _ struct{}) (api.NodeDisk, error) {
 	space, err := disk.SpaceAt(n.cfg.Dir)
 	if err != nil {
 		return api.NodeDisk{}, err
@@ -62,7 +62,7 @@ func (n *Server) ownDisk(ctx context.Context, _ struct{}) (api.NodeDisk, error) 
 		Store: used("store"), Unpacked: used("packages"), Logs: used("logs", "events", "raft", "samples"), Temporary: used("stage", "build", "run")}
 	states, _ := fs.Glob(os.DirFS(n.cfg.Dir), "state/*/*") // the pattern is valid
 	for _, dir := range states {
-		of := api.ServiceDisk{System: filepath.Base(filepath.Dir(dir)), Service: agent.ServiceOfState(filepath.Base(dir)), Bytes: used(dir)} // without what is mounted there
+		of := api.ServiceDisk{System: filepath.Base(filepath.Dir(dir)), Service: agent.ServiceOfState(filepath.Base(dir)), Bytes: used(dir)} // excludes file systems mounted there
 		if of.Bytes > 0 {
 			d.Data, d.Services = d.Data+of.Bytes, append(d.Services, of)
 		}
@@ -88,8 +88,8 @@ func addLayer(d *api.NodeDisk, layer api.ServiceDisk) {
 	d.Services[i].Layer += layer.Layer
 }
 
-// tellReplicas gives each copy of a mirror the use of its primary: only that has the file system mounted.
-func tellReplicas(disks map[string]api.NodeDisk) {
+// copyMirrorUsageToReplicas sets the used bytes of each mirror replica to its primary's, because only the primary has the file system mounted.
+func copyMirrorUsageToReplicas(disks map[string]api.NodeDisk) {
 	used := map[string]int64{}
 	for _, d := range disks {
 		for _, m := range d.Mirrors {

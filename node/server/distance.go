@@ -11,8 +11,8 @@ import (
 	"github.com/isonomia-mesh/isonomia/node/internal/api/rpc"
 )
 
-// warnOfDistance says what the way between its nodes costs a mirror that a plan makes or moves.
-func (n *deploys) warnOfDistance(ctx context.Context, s *state.State, p plan.Plan, stakes *plan.Stakes) []string {
+// mirrorLatencyWarnings warns if the latency between its two nodes would slow down a mirror that the plan creates or moves.
+func (n *deploys) mirrorLatencyWarnings(ctx context.Context, s *state.State, p plan.Plan, stakes *plan.Stakes) []string {
 	primary, replica := stakes.MirrorNodes()
 	if replica == "" || !slices.ContainsFunc(p.Added, state.InstanceSpec.IsMirror) {
 		return nil
@@ -24,10 +24,10 @@ func (n *deploys) warnOfDistance(ctx context.Context, s *state.State, p plan.Pla
 	return health.SlowMirror(s.NodeName(primary), s.NodeName(replica), trip)
 }
 
-// roundTrip returns that from this node to another; 0 if it is unknown.
+// roundTrip returns the round-trip time from this node to another, or 0 if it is unknown.
 func (n *deploys) roundTrip(ctx context.Context, node string) (time.Duration, error) {
 	if _, known := n.mesh.Sample(node); !known && n.fsm.State().IsMember(node) {
-		ctx, cancel := context.WithTimeout(ctx, sampleWithin)
+		ctx, cancel := context.WithTimeout(ctx, latencyProbeTimeout)
 		defer cancel()
 		if err := n.mesh.Probe(ctx, node); err != nil {
 			return 0, err

@@ -31,7 +31,7 @@ func (n *Server) postDrill(w http.ResponseWriter, r *http.Request) {
 	case err != nil:
 		writeError(w, err)
 	case leader == n.id.ID:
-		n.leadDrill(r.Context(), w, req)
+		n.runDrillAsLeader(r.Context(), w, req)
 	case leader == "" || access.Node(r.Context()) != "":
 		writeError(w, peer.ErrNoLeader)
 	default:
@@ -41,7 +41,7 @@ func (n *Server) postDrill(w http.ResponseWriter, r *http.Request) {
 	}
 }
 
-func (n *Server) leadDrill(ctx context.Context, w http.ResponseWriter, req api.DrillRequest) {
+func (n *Server) runDrillAsLeader(ctx context.Context, w http.ResponseWriter, req api.DrillRequest) {
 	out, begun := newLines(w), false
 	err := n.drills.Drill(ctx, req, func(ev api.DrillEvent) { begun, _ = true, out.send(ev) })
 	if err != nil && begun {
@@ -59,8 +59,8 @@ func (n *Server) postAcceptShrink(r *http.Request) (any, error) {
 	return rpc.OnLeader(r.Context(), callAcceptShrink, n.nodes, req, n.drills.Accept)
 }
 
-// obeyDrill runs the leader's order, for as long as the leader listens.
-func (n *Server) obeyDrill(ctx context.Context, w http.ResponseWriter, order drill.Order) error {
+// runOrderedDrill runs a restore drill that the leader has ordered, until the leader disconnects.
+func (n *Server) runOrderedDrill(ctx context.Context, w http.ResponseWriter, order drill.Order) error {
 	out := newLines(w)
 	report := n.drills.Obey(ctx, access.Node(ctx), order, func(m drill.Message) { _ = out.send(m) })
 	_ = out.send(drill.Message{Report: &report})

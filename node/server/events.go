@@ -32,7 +32,7 @@ type streams struct {
 	log    *slog.Logger
 	id     *mesh.Identity
 	mesh   *mesh.Mesh
-	known  *knowledge
+	known  *localKnowledge
 	peers  *peer.Client
 	events *events.Log
 	audit  *events.Log // requests to this node, with their senders
@@ -80,7 +80,7 @@ func (n *streams) mergeEvents(w http.ResponseWriter, r *http.Request, call lines
 			var e api.Event
 			if json.Unmarshal([]byte(line), &e) == nil {
 				e.Node = node
-				seen.saw(node, e.At)
+				seen.advance(node, e.At)
 				all = append(all, e)
 			}
 		}
@@ -97,11 +97,11 @@ func (n *streams) mergeEvents(w http.ResponseWriter, r *http.Request, call lines
 		return
 	}
 	merged := make(chan api.Event, 64)
-	go n.followPeers(r.Context(), seen.resuming(call, url.Values{"tail": {"0"}, "follow": {"1"}}), func(node string, line []byte) {
+	go n.followPeers(r.Context(), seen.resumeCall(call, url.Values{"tail": {"0"}, "follow": {"1"}}), func(node string, line []byte) {
 		var e api.Event
 		if json.Unmarshal(line, &e) == nil {
 			e.Node = node
-			seen.saw(node, e.At)
+			seen.advance(node, e.At)
 			_ = sendOrDone(r.Context(), merged, e) // the request has ended, and so will the stream
 		}
 	})

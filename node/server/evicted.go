@@ -11,7 +11,7 @@ import (
 	"github.com/isonomia-mesh/isonomia/node/api"
 )
 
-// checkEvicted refuses a rollback whose packages have given way on all nodes. If a node is only slow to say so, it warns.
+// checkEvicted refuses a rollback whose packages were deleted on all nodes to free disk space. If some node has not answered, it only warns.
 func (n *deploys) checkEvicted(ctx context.Context, s *state.State, u *change) error {
 	target, _ := s.Intent(u.plan.System, u.draft.Target)
 	lacking, silent := n.content.Lacking(ctx, plan.ReturningPackages(s, u.plan, target))

@@ -29,9 +29,9 @@ func (n *Server) postExec(w http.ResponseWriter, r *http.Request, req api.ExecRe
 	case err != nil:
 		return err
 	case inst.Node != n.id.ID && req.User != "":
-		return n.passOn(w, r, callExecAs, inst, body)
+		return n.forwardSession(w, r, callExecAs, inst, body)
 	case inst.Node != n.id.ID:
-		return n.passOn(w, r, callExec, inst, body)
+		return n.forwardSession(w, r, callExec, inst, body)
 	}
 	return n.execHere(w, r, inst, req)
 }
@@ -43,11 +43,11 @@ func (n *Server) execHere(w http.ResponseWriter, r *http.Request, inst state.Ins
 	}
 	target.Env = req.Env
 	target.Workdir = req.Workdir
-	n.tellSession(r, inst, req.User, filepath.Base(append(req.Command, target.Shell.Program)[0])+" was run")
+	n.emitSessionEvent(r, inst, req.User, filepath.Base(append(req.Command, target.Shell.Program)[0])+" was run")
 	ctx := context.Background()
 	if target.PID == 0 { // a command beside a process ends with that process
 		var done func()
-		ctx, done = n.while(ctx, inst, func(s *state.State) bool { return isActive(s.Instances.At(inst.Key)) })
+		ctx, done = n.contextWhile(ctx, inst, func(s *state.State) bool { return isActive(s.Instances.At(inst.Key)) })
 		defer done()
 	}
 	return serveSession(ctx, w, r, req.Terminal, func(ctx context.Context, b process.Beside) (int, error) {
@@ -59,14 +59,14 @@ func (n *Server) execHere(w http.ResponseWriter, r *http.Request, inst state.Ins
 func (n *Server) postCopy(w http.ResponseWriter, r *http.Request, req api.CopyRequest, body []byte) error {
 	choose := instanceToEnter
 	if req.EvenIfStopped {
-		choose = oneOffOriginal
+		choose = oneOffTemplateInstance
 	}
 	inst, err := choose(n.known.State(), n.id.ID, api.ExecRequest{System: req.System, Service: req.Service, Node: req.Node, Index: req.Index})
 	if err != nil {
 		return err
 	}
 	if inst.Node != n.id.ID {
-		return n.passOn(w, r, callCopy, inst, body)
+		return n.forwardSession(w, r, callCopy, inst, body)
 	}
 	// An active instance has no process between two restarts.
 	if req.EvenIfStopped && types.Runs(inst.Spec.Type) && (!isActive(inst) || n.cfg.Agent.Observed()[inst.Key].PID == 0) {
@@ -76,15 +76,15 @@ func (n *Server) postCopy(w http.ResponseWriter, r *http.Request, req api.CopyRe
 	if err != nil {
 		return err
 	}
-	n.tellSession(r, inst, req.User, "cp was run")
-	ctx, done := n.while(r.Context(), inst, func(s *state.State) bool {
+	n.emitSessionEvent(r, inst, req.User, "cp was run")
+	ctx, done := n.contextWhile(r.Context(), inst, func(s *state.State) bool {
 		return isActive(s.Instances.At(inst.Key)) || isStartingProgram(s.Instances.At(inst.Key))
 	})
 	defer done()
 	return serveSession(ctx, w, r, nil, func(ctx context.Context, b process.Beside) (int, error) {
 		code, err := target.Copy(ctx, b, copyOf(req))
 		if n.cfg.Agent.Observed()[inst.Key].PID != target.PID { // the files may have gone with the process
-			return 0, interrupted(inst)
+			return 0, interruptedError(inst)
 		}
 		return code, err
 	})
@@ -103,7 +103,7 @@ func (n *Server) target(r *http.Request, inst state.Instance, user string, withC
 		return t.PID != 0 || !types.Runs(inst.Spec.Type) && !inst.IsImageServer()
 	}
 	if !wait.Retry(ctx, observeWithin, observeWithin/100, observed) {
-		return t, n.noProcess(inst)
+		return t, n.notRunningError(inst)
 	}
 	if t.PID == 0 {
 		if err := refuseWithoutProgram(inst); err != nil {

@@ -12,7 +12,7 @@ import (
 	"github.com/isonomia-mesh/isonomia/node/peer"
 )
 
-// forecastTimeout is a little longer than a node looks at files.
+// forecastTimeout is slightly longer than the time that a node spends scanning files for a forecast.
 const forecastTimeout = 5 * time.Second
 
 // forecastSnapshots returns the plan's warnings about the snapshots before an update: those that will be skipped, and those

@@ -12,11 +12,11 @@ import (
 	"github.com/isonomia-mesh/isonomia/node/internal/api/rpc"
 )
 
-// Requests reach the snapshots that data have under their former names: see state.DataSet.
+// This file lets requests reach snapshots that were taken under a service's former name. See state.DataSet.
 
-// inPresentTerms returns a restore by the present name of its data, and the State in which to plan it. former is the component
-// from which its snapshot must be copied first; "" = none.
-func inPresentTerms(s *state.State, req api.RestoreRequest) (_ *state.State, _ api.RestoreRequest, former string) {
+// resolveFormerName rewrites a restore to use the service's current name, and returns the State in which to plan it. former is the component from
+// which the snapshot must be copied first, or "".
+func resolveFormerName(s *state.State, req api.RestoreRequest) (_ *state.State, _ api.RestoreRequest, former string) {
 	source, r, ok := reconcile.FormerSource(s, reconcile.RestoreRequest{System: req.System, Service: req.Service, Generation: req.Generation, TakeOver: req.TakeOver})
 	if req.Service = reconcile.PresentService(s, req.System, req.Service); !ok {
 		return s, req, ""
@@ -25,8 +25,9 @@ func inPresentTerms(s *state.State, req api.RestoreRequest) (_ *state.State, _ a
 	return reconcile.WithCopy(s, source, r), req, source.CustodyKey()
 }
 
-// withOwnSnapshot returns a restore that needs no former name. It copies nothing for one that would be refused.
-func (n *Server) withOwnSnapshot(r *http.Request, req api.RestoreRequest) (api.RestoreRequest, error) {
+// copySnapshotFromFormerName copies a snapshot from the service's former name if needed, and returns a restore of the copy. It copies nothing for a
+// restore that would be refused.
+func (n *Server) copySnapshotFromFormerName(r *http.Request, req api.RestoreRequest) (api.RestoreRequest, error) {
 	s, err := n.cfg.Replica.Read(r.Context())
 	if err != nil {
 		return req, err
@@ -35,14 +36,14 @@ func (n *Server) withOwnSnapshot(r *http.Request, req api.RestoreRequest) (api.R
 		req.Service = reconcile.PresentService(s, req.System, req.Service)
 		return req, nil
 	}
-	s, req, former := inPresentTerms(n.withNomineeOf(r.Context(), s, req), req)
+	s, req, former := resolveFormerName(n.withNomineeOf(r.Context(), s, req), req)
 	if former == "" {
 		return req, nil
 	}
 	if _, err := decideRestore(s, req); err != nil {
 		return req, err
 	}
-	if err := checkAsPlanned(req, api.RestoreSource{Generation: req.Generation}); err != nil { // the copy's number will not tell
+	if err := checkAsPlanned(req, api.RestoreSource{Generation: req.Generation}); err != nil { // check now, because the copy gets a new number
 		return req, err
 	}
 	snap, err := n.copySnapshot(r, api.CopySnapshotRequest{System: req.System, Service: req.Service, Generation: req.Generation, FromComponent: former})
@@ -50,10 +51,10 @@ func (n *Server) withOwnSnapshot(r *http.Request, req api.RestoreRequest) (api.R
 	return req, err
 }
 
-// asVolume has a volume's node, which has the image, make a snapshot of the volume from one of a server.
-func (n *Server) asVolume(r *http.Request, s *state.State, volume state.Instance, req api.CopySnapshotRequest) (api.Snapshot, error) {
+// convertServerSnapshotToVolume has the volume's node, which has the image, convert a database server's snapshot into a volume snapshot.
+func (n *Server) convertServerSnapshotToVolume(r *http.Request, s *state.State, volume state.Instance, req api.CopySnapshotRequest) (api.Snapshot, error) {
 	node := volume.Node
-	if !s.IsMember(node) || s.Nodes.At(node).Down { // it is for a take-over
+	if !s.IsMember(node) || s.Nodes.At(node).Down { // the volume's node is down, so the snapshot is for a take-over
 		node = n.id.ID
 	}
 	return rpc.On(r.Context(), callCopySnapshot, n.nodes, node, req, func(ctx context.Context, req api.CopySnapshotRequest) (api.Snapshot, error) {
@@ -65,12 +66,12 @@ func (n *Server) asVolume(r *http.Request, s *state.State, volume state.Instance
 	})
 }
 
-// listedUnderOtherNames returns the rest of a service's history, the newest first.
-func (n *Server) listedUnderOtherNames(s *state.State, system, service string) (out []api.Snapshot) {
+// snapshotsUnderFormerNames returns the rest of a service's history, the newest first.
+func (n *Server) snapshotsUnderFormerNames(s *state.State, system, service string) (out []api.Snapshot) {
 	set, _ := s.DataSetCalled(system, service)
 	for _, x := range slices.Backward(slices.SortedStableFunc(slices.Values(s.History(set)), plan.CompareInHistory)) {
 		if x.Service != service && !plan.Superseded(s, x) {
-			out = append(out, n.listed(s, x))
+			out = append(out, n.describeListedSnapshot(s, x))
 		}
 	}
 	return out

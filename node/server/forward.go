@@ -16,9 +16,9 @@ import (
 )
 
 const (
-	forwardPatience = time.Minute // for a service that moves or fails over
-	forwardRetry    = 250 * time.Millisecond
-	forwardDial     = 5 * time.Second
+	forwardWaitTimeout   = time.Minute // for a service that moves or fails over
+	forwardRetryInterval = 250 * time.Millisecond
+	forwardDialTimeout   = 5 * time.Second
 )
 
 func (n *Server) planForward(_ context.Context, req api.ForwardRequest) (out []api.ForwardPort, err error) {
@@ -34,13 +34,13 @@ func (n *Server) planForward(_ context.Context, req api.ForwardRequest) (out []a
 	return out, err
 }
 
-// postForward carries one connection. Each looks for the service anew, and so a client follows it from node to node.
+// postForward forwards one connection. Each connection looks up the service again, so a client follows it when it moves.
 func (n *Server) postForward(w http.ResponseWriter, r *http.Request, req api.ForwardRequest, body []byte) (err error) {
-	if access.Node(r.Context()) != "" { // the first node chooses and waits
+	if access.Node(r.Context()) != "" { // the request comes from another node, which has chosen the instance and does the retrying
 		req.Node = n.cfg.Name
 		return n.forwardOnce(w, r, req, body)
 	}
-	wait.Retry(r.Context(), forwardPatience, forwardRetry, func() bool {
+	wait.Retry(r.Context(), forwardWaitTimeout, forwardRetryInterval, func() bool {
 		err = n.forwardOnce(w, r, req, body)
 		return api.CodeOf(err) != api.CodeUnreachable
 	})
@@ -61,11 +61,11 @@ func (n *Server) forwardOnce(w http.ResponseWriter, r *http.Request, req api.For
 		if !takesConnections(s, inst) {
 			continue
 		}
-		ctx, done := n.while(r.Context(), inst, func(s *state.State) bool { return mayServe(s, inst) })
+		ctx, done := n.contextWhile(r.Context(), inst, func(s *state.State) bool { return mayServe(s, inst) })
 		if inst.Node == n.id.ID {
 			err = n.forwardHere(ctx, w, r, s, inst, req.Port)
 		} else {
-			err = n.passOn(w, r.WithContext(ctx), callForward, inst, body)
+			err = n.forwardSession(w, r.WithContext(ctx), callForward, inst, body)
 		}
 		moved := ctx.Err() != nil
 		if done(); err == nil {
@@ -98,7 +98,7 @@ func (n *Server) forwardHere(ctx context.Context, w http.ResponseWriter, r *http
 }
 
 func (n *Server) dialPort(ctx context.Context, inst state.Instance, p forwardPort) (conn net.Conn, err error) {
-	ctx, cancel := context.WithTimeout(ctx, forwardDial)
+	ctx, cancel := context.WithTimeout(ctx, forwardDialTimeout)
 	defer cancel()
 	if len(p.hosts) == 0 {
 		return process.DialContainer(ctx, n.cfg.Agent.Observed()[inst.Key].PID, uint16(p.Number))

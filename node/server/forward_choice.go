@@ -40,15 +40,15 @@ func mayServe(s *state.State, r state.Instance) bool {
 	return s.IsMember(r.Node) && !s.Nodes.At(r.Node).Down && (!r.Managed || holder == "" || holder == r.Node)
 }
 
-// takesConnections includes an instance that sleeps: its address wakes it.
+// takesConnections reports whether an instance can take a connection. That includes a sleeping one, which the connection wakes.
 func takesConnections(s *state.State, r state.Instance) bool {
 	return mayServe(s, r) && (r.Phase == state.Active || r.Phase == state.Sleeping)
 }
 
-// forwardPort is a port with the way to it, from the instance's node.
+// forwardPort is a service's port, with the addresses at which the instance's node reaches it.
 type forwardPort struct {
 	api.ForwardPort
-	hosts  []string // to try in order; none: the port is inside a container
+	hosts  []string // tried in order; empty if the port is inside a container
 	onNode int
 }
 
@@ -95,8 +95,8 @@ func declaredPorts(s *state.State, r state.Instance) (all []forwardPort) {
 	return all
 }
 
-// machineServerPort returns that of a database on the machine's own server. Only the usual number counts, and only if no service
-// has it: by its settings, a model could name the closed port of another system.
+// machineServerPort returns the port of a database on the machine's own server. It allows only the default port, and only if no service uses it,
+// because a model's settings could otherwise name another system's closed port.
 func machineServerPort(s *state.State, r state.Instance) []forwardPort {
 	t := types.Of(r.Spec.Type)
 	usual := t.Port(nil)

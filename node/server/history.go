@@ -12,8 +12,8 @@ import (
 )
 
 const (
-	listedChanges = 20   // of each generation in a list of all
-	timelineTail  = 1000 // entries, unless the request says otherwise
+	maxListedChanges       = 20   // changes shown per generation when all generations are listed
+	defaultTimelineEntries = 1000 // entries, unless the request says otherwise
 )
 
 func (n *Server) getHistory(r *http.Request) (any, error) {
@@ -25,7 +25,7 @@ func (n *Server) getHistory(r *http.Request) (any, error) {
 	if err != nil {
 		return nil, err
 	}
-	system, limit := systemOf(r.URL.Query().Get("system")), listedChanges
+	system, limit := systemOf(r.URL.Query().Get("system")), maxListedChanges
 	if only != 0 {
 		limit = math.MaxInt
 	}
@@ -48,7 +48,7 @@ func (n *Server) getHistory(r *http.Request) (any, error) {
 }
 
 func (n *Server) getTimeline(r *http.Request) (any, error) {
-	tail, err := intParam(r, "tail", timelineTail)
+	tail, err := intParam(r, "tail", defaultTimelineEntries)
 	if err != nil {
 		return nil, err
 	}

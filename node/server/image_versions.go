@@ -34,7 +34,7 @@ func (n *Server) checkImages(ctx context.Context, req api.CheckImagesRequest) ([
 		return nil, &api.Error{Code: api.CodeFailed, Message: "this node cannot query image registries", Hint: "Run isonomia images on your own machine."}
 	}
 	n.cfg.CheckImages(ctx, images, func(name string) []byte {
-		secret, _ := n.door.reveal(ctx, api.SecretRequest{System: system, Name: name}) // without a login, the check says how to set one
+		secret, _ := n.door.reveal(ctx, api.SecretRequest{System: system, Name: name}) // without a registry login, the check explains how to set one
 		return secret.Value
 	})
 	return images, nil
@@ -52,7 +52,7 @@ func (n *Server) listImages(ctx context.Context, s *state.State, system string) 
 		}
 		row := api.ServiceImage{ImageVersion: api.ImageVersion(images[key]), Service: service, Platform: platform, Package: in.Packages[key]}
 		if row.Digest == "" { // an earlier release has deployed it
-			c, _ := n.wholeImage(ctx, row.Package)
+			c, _ := n.fetchImageConfig(ctx, row.Package)
 			row.Digest = c.Digest
 		}
 		rows = append(rows, row)

@@ -19,8 +19,8 @@ import (
 	"github.com/isonomia-mesh/isonomia/node/api"
 )
 
-// layersSince is the State version from which all members can run images with layers.
-const layersSince = 9
+// imageLayersStateVersion is the State version from which all members can run images with layers.
+const imageLayersStateVersion = 9
 
 // postImage answers what a client need not get from a registry.
 func (n *Server) postImage(r *http.Request) (any, error) {
@@ -34,7 +34,7 @@ func (n *Server) postImage(r *http.Request) (any, error) {
 	req.System = cmp.Or(req.System, api.DefaultSystem)
 	n.cfg.Content.BeginUpload(r.Header.Get(api.UploadHeader))
 	ctx, s := r.Context(), n.known.State()
-	out, intents := api.ImageReply{Layered: s.Version >= layersSince}, intentsOf(s, req.System)
+	out, intents := api.ImageReply{Layered: s.Version >= imageLayersStateVersion}, intentsOf(s, req.System)
 	out.Translation = translationOf(s, intents)
 	out.Nodes = containerRights(s, req.System)
 	out.SecondCopy = getsSecondCopy(s, intents)
@@ -42,12 +42,12 @@ func (n *Server) postImage(r *http.Request) (any, error) {
 	out.Sidecars = s.Version >= state.SidecarVersion
 	if len(intents) > 0 {
 		if pkg := intents[0].Packages[config.PackageKey(req.Service, req.Platform)]; pkg != "" {
-			if c, ok := n.wholeImage(ctx, pkg); ok && len(c.Layers) == 0 {
+			if c, ok := n.fetchImageConfig(ctx, pkg); ok && len(c.Layers) == 0 {
 				out.Flat = pkg
 			}
 		}
 	}
-	// Only the client has checked a layer against its digest, so a system believes none but its own deployers.
+	// Only the uploading client has checked a layer against its digest, so reuse only layers that this system's own deployers uploaded.
 	var pkgs []string
 	for _, in := range intents {
 		pkgs = slices.AppendSeq(pkgs, maps.Values(in.Packages))
@@ -88,7 +88,7 @@ func translationOf(s *state.State, intents []state.Intent) string {
 	return api.CurrentTranslation
 }
 
-// getsSecondCopy returns api.ImageReply.SecondCopy. Any kept intent counts, for an undeploy or an older client leaves no mark.
+// getsSecondCopy returns api.ImageReply.SecondCopy. It checks all retained intents, because those of an undeploy or an older client lack the mark.
 func getsSecondCopy(s *state.State, intents []state.Intent) bool {
 	isMarked := func(in state.Intent) bool { return plan.FormatOf(in.Source).SecondCopy }
 	return s.Version >= state.ApplicationVersion && (len(intents) == 0 || slices.ContainsFunc(intents, isMarked))
@@ -150,7 +150,7 @@ func (n *Server) deployedImage(ctx context.Context, s *state.State, in state.Int
 
 // describeDeployed returns nil if the package is no image, or if no node has it.
 func (n *Server) describeDeployed(ctx context.Context, system, pkg string) *api.DeployedImage {
-	c, ok := n.wholeImage(ctx, pkg)
+	c, ok := n.fetchImageConfig(ctx, pkg)
 	c.Modes = nil
 	raw, err := json.Marshal(c)
 	if !ok || err != nil {
@@ -172,8 +172,8 @@ func (n *Server) isImage(ctx context.Context, p config.Package, pkg string, req 
 	return c.Digest == digest || p.Registry && strings.HasSuffix(p.Location, "@"+digest)
 }
 
-// wholeImage brings a package here, and returns its configuration if it is an image.
-func (n *Server) wholeImage(ctx context.Context, pkg string) (image.Config, bool) {
+// fetchImageConfig brings a package here, and returns its configuration if it is an image.
+func (n *Server) fetchImageConfig(ctx context.Context, pkg string) (image.Config, bool) {
 	if n.cfg.Content.Fetch(ctx, pkg) != nil {
 		return image.Config{}, false
 	}

@@ -31,7 +31,7 @@ import (
 const (
 	importWindow   = 8 << 20 // of zstd, in bytes
 	memoryPerEntry = 1 << 10 // an import holds all names in memory
-	maxImport      = 1 << 50 // bytes, with the holes of sparse files
+	maxImportBytes = 1 << 50 // bytes, with the holes of sparse files
 )
 
 var importSource = regexp.MustCompile(`^[0-9a-f]{16,64}$`)
@@ -79,7 +79,7 @@ func (n *Server) postImport(r *http.Request) (any, error) {
 	}
 	return api.Import{}, n.importError(n.imports.Begin(snap.CustodyKey(), req.Source, func(ctx context.Context, from io.Reader) (string, error) {
 		buffered := bufio.NewReader(from)
-		_, _ = buffered.Peek(1) // before the sender is there, nobody would hear of a failure
+		_, _ = buffered.Peek(1) // wait for the upload to begin, because until then no client could receive an error
 		return n.storeImport(ctx, snap, buffered)
 	}))
 }
@@ -106,7 +106,7 @@ func (n *Server) putImport(r *http.Request) (any, error) {
 // storeImport completes snap from an archive, and adds it to the catalogue.
 func (n *Server) storeImport(ctx context.Context, snap state.Snapshot, from io.Reader) (id string, err error) {
 	entries := uint64(confine.AvailableMemory() / memoryPerEntry)
-	opts := archive.Options{IDs: volumes.ImportedIDs{}, Limits: snapshotstore.Limits{Entries: entries, Files: entries, Bytes: maxImport}}
+	opts := archive.Options{IDs: volumes.ImportedIDs{}, Limits: snapshotstore.Limits{Entries: entries, Files: entries, Bytes: maxImportBytes}}
 	n.cfg.States.UseKey(n.fsm.State())
 	if snap, err = n.cfg.States.Import(ctx, snap, from, opts); err != nil {
 		return "", err

@@ -74,7 +74,7 @@ func listenFault(in state.Ingress, p health.Proxy) string {
 	return fmt.Sprintf("%.500s", p.Fault)
 }
 
-// ingressURLs have this node's ports if it serves the ingress: those of isonomia dev are not the usual ones.
+// ingressURLs returns an ingress's URLs, with this node's ports if it serves the ingress, because "isonomia dev" uses other ports.
 func (n *Server) ingressURLs(s *state.State, system string, in state.Ingress) []string {
 	var plain, secure int
 	if n.cfg.Network != nil && s.Nodes.At(n.id.ID).Serves(system, in) {

@@ -23,7 +23,7 @@ func oldKeepers(s *state.State) (names []string) {
 }
 
 // How long, and how often, upgradeKeeper looks for the announcement of the new keeper, on which the next plan depends.
-const announcePatience, announcePoll = 10 * time.Second, 20 * time.Millisecond
+const keeperAnnounceTimeout, keeperAnnouncePollInterval = 10 * time.Second, 20 * time.Millisecond
 
 // upgradeKeeper has a node replace its old keeper.
 func (n *Server) upgradeKeeper(ctx context.Context, req api.UpgradeKeeperRequest) (out api.KeeperUpgrade, err error) {
@@ -42,7 +42,7 @@ func (n *Server) upgradeKeeper(ctx context.Context, req api.UpgradeKeeperRequest
 	}
 	replaced, err := n.cfg.Agent.ReplaceOldKeeper(context.WithoutCancel(ctx))
 	if replaced {
-		wait.Retry(ctx, announcePatience, announcePoll, func() bool { return !n.fsm.State().Nodes.At(node.ID).HasOldKeeper() })
+		wait.Retry(ctx, keeperAnnounceTimeout, keeperAnnouncePollInterval, func() bool { return !n.fsm.State().Nodes.At(node.ID).HasOldKeeper() })
 	}
 	return api.KeeperUpgrade{Node: node.Name, Replaced: replaced}, err
 }

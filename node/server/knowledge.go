@@ -11,16 +11,16 @@ import (
 	"github.com/isonomia-mesh/isonomia/raftfsm"
 )
 
-// knowledge is what this node can tell without a leader. After a start, raft applies nothing beyond its last checkpoint
-// until there is a leader, so the journal knows more.
-type knowledge struct {
+// localKnowledge is what this node knows of the cluster without a leader. After a restart, raft applies nothing beyond its last checkpoint until
+// there is a leader, so the journal may be newer.
+type localKnowledge struct {
 	fsm     *raftfsm.Node
 	journal journal.File
 	recall  func() *state.State // nil: only raft's State is used
 }
 
 // State returns the newest committed State that this node has.
-func (k *knowledge) State() *state.State {
+func (k *localKnowledge) State() *state.State {
 	if k.recall == nil {
 		return k.fsm.State()
 	}
@@ -28,7 +28,7 @@ func (k *knowledge) State() *state.State {
 }
 
 // leaderHeard returns when raft last heard a leader; zero if not since the agent started.
-func (k *knowledge) leaderHeard() time.Time {
+func (k *localKnowledge) leaderHeard() time.Time {
 	if ago := k.fsm.Stats().LeaderContact; ago >= 0 {
 		return time.Now().Add(-ago)
 	}
@@ -36,9 +36,9 @@ func (k *knowledge) leaderHeard() time.Time {
 }
 
 // asOf returns the last time at which State is known to have been current; zero if there is none.
-func (k *knowledge) asOf() time.Time {
+func (k *localKnowledge) asOf() time.Time {
 	var at time.Time
-	if !k.State().Newer(k.fsm.State()) && k.fsm.Err() == nil { // otherwise hearing a leader has taught it nothing
+	if !k.State().Newer(k.fsm.State()) && k.fsm.Err() == nil { // otherwise raft's State is behind, and contact with a leader proves nothing
 		if k.fsm.Leader() != "" {
 			return time.Now()
 		}
@@ -51,20 +51,20 @@ func (k *knowledge) asOf() time.Time {
 }
 
 // isStale reports whether this node is cut off from new decisions.
-func (k *knowledge) isStale() bool { return k.fsm.Leader() == "" || k.fsm.Err() != nil }
+func (k *localKnowledge) isStale() bool { return k.fsm.Leader() == "" || k.fsm.Err() != nil }
 
-// knowsNothing reports whether the node has nothing to tell: neither a State nor a fault of its own.
-func (k *knowledge) knowsNothing() bool { return k.State().Cluster.ID == "" && k.fsm.Err() == nil }
+// hasNoState reports whether the node has nothing to tell: neither a State nor a fault of its own.
+func (k *localKnowledge) hasNoState() bool { return k.State().Cluster.ID == "" && k.fsm.Err() == nil }
 
-var errKnowsNothing = &api.Error{Code: api.CodeNoQuorum, Message: "this node does not know the state of the cluster yet: it has no saved copy (journal), and has not heard from a leader",
+var errNoClusterState = &api.Error{Code: api.CodeNoQuorum, Message: "this node does not know the state of the cluster yet: it has no saved copy (journal), and has not heard from a leader",
 	Hint: "Start more than half of the voting nodes (voters), or ask another node."}
 
-// query is handle for a list that is read from the local State. A list cannot say how sure it is, so a header does.
-func (k *knowledge) query(answer func(*http.Request) (any, error)) http.HandlerFunc {
+// query wraps a handler that returns a list from the local State. A JSON list has no field for staleness, so a header reports it.
+func (k *localKnowledge) query(answer func(*http.Request) (any, error)) http.HandlerFunc {
 	return func(w http.ResponseWriter, r *http.Request) {
 		handle(func(r *http.Request) (any, error) {
-			if k.knowsNothing() {
-				return nil, errKnowsNothing
+			if k.hasNoState() {
+				return nil, errNoClusterState
 			}
 			v, err := answer(r)
 			if err == nil && k.isStale() {

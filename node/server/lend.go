@@ -10,15 +10,15 @@ import (
 	"github.com/isonomia-mesh/isonomia/node/internal/data/drill"
 )
 
-func (n *Server) lendDeposited(ctx context.Context, w http.ResponseWriter, q backup.ObjectsRequest) error {
+func (n *Server) serveBackupObjects(ctx context.Context, w http.ResponseWriter, q backup.ObjectsRequest) error {
 	return answerWithFrames(ctx, w, q, n.backups.Lend)
 }
 
-func (n *Server) lendObjects(ctx context.Context, w http.ResponseWriter, q drill.ObjectsRequest) error {
+func (n *Server) serveDrillObjects(ctx context.Context, w http.ResponseWriter, q drill.ObjectsRequest) error {
 	return answerWithFrames(ctx, w, q, n.drills.Lend)
 }
 
-// answerWithFrames returns an error only while that can still be the answer. A stream that broke off lacks its end frame.
+// answerWithFrames streams objects. It returns an error only if nothing was written yet; a broken stream is recognised by its missing end frame.
 func answerWithFrames[Q any](ctx context.Context, w io.Writer, q Q, lend backup.Lender[Q]) error {
 	out := &framesAnswer{to: w}
 	if err := lend(ctx, out, access.Node(ctx), q); !out.begun {

@@ -25,8 +25,8 @@ const (
 	// maxLogLine bounds one line as JSON, in which a byte may take six.
 	maxLogLine = 8 * logs.MaxWhole
 
-	logLineWithin  = 10 * time.Second // until a node's next line
-	logMatchWithin = 2 * time.Minute  // the same in a search, which may read the whole log
+	logLineTimeout   = 10 * time.Second // how long to wait for a node's next line
+	logSearchTimeout = 2 * time.Minute  // the same for a search, which may read the whole log
 )
 
 type logLines = iter.Seq[api.LogLine]
@@ -53,9 +53,9 @@ func (n *streams) peerLogs(ctx context.Context, q logQuery, missing func(node st
 }
 
 func (n *streams) peerLog(ctx context.Context, id, name string, q logQuery, missing func(node string)) (logLines, error) {
-	lineWithin := logLineWithin
+	lineWithin := logLineTimeout
 	if q.searches() {
-		lineWithin = logMatchWithin
+		lineWithin = logSearchTimeout
 		if n.known.State().Nodes.At(id).StateMax < searchVersion {
 			q.tail = allLines
 		}
@@ -75,7 +75,7 @@ func (n *streams) peerLog(ctx context.Context, id, name string, q logQuery, miss
 		}
 		in := bufio.NewScanner(body)
 		in.Buffer(nil, maxLogLine)
-		scan := func() bool { // the time that a slow client takes is not the node's
+		scan := func() bool { // the timer runs only while reading, so a slow client does not count against the node
 			silence.Reset(lineWithin)
 			defer silence.Stop()
 			return in.Scan()
@@ -85,7 +85,7 @@ func (n *streams) peerLog(ctx context.Context, id, name string, q logQuery, miss
 			if json.Unmarshal(in.Bytes(), &l) != nil || !q.matches(l.At, l.Text) {
 				continue
 			}
-			if l.Node = name; !yield(l) { // the name within a line could be forged
+			if l.Node = name; !yield(l) { // overwrite the node name in the line, which could be forged
 				return
 			}
 		}

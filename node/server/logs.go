@@ -115,7 +115,7 @@ func (n *streams) getLogs(w http.ResponseWriter, r *http.Request) {
 		n.sendOwnLogs(w, r, q)
 		return
 	}
-	err = n.knowsServices(r.Context(), q)
+	err = n.checkServicesExist(r.Context(), q)
 	if err == nil && q.node != "" {
 		_, err = memberNamed(n.known.State(), q.node)
 	}
@@ -131,9 +131,9 @@ func (n *streams) sendMergedLogs(ctx context.Context, w http.ResponseWriter, q l
 	seen := newCursors(q.tail)
 	sources := n.peerLogs(ctx, q, func(node string) { missing = append(missing, node) })
 	if q.node == "" || q.node == n.name {
-		sources = append(sources, n.ownLines(ctx, q))
+		sources = append(sources, n.localLogLines(ctx, q))
 	}
-	all := seen.watching(mergeLogs(sources))
+	all := seen.trackLines(mergeLogs(sources))
 	if q.tail < allLines {
 		all = slices.Values(lastLines(all, q.tail))
 	}
@@ -242,10 +242,10 @@ func (n *streams) apiLine(q logQuery, l logs.Line) api.LogLine {
 func (n *streams) sendOwnLogs(w http.ResponseWriter, r *http.Request, q logQuery) {
 	out := newLines(w)
 	if !q.follow {
-		_ = sendAll(out, n.ownLines(r.Context(), q)) // the asking node notices a broken answer
+		_ = sendAll(out, n.localLogLines(r.Context(), q)) // the asking node notices a broken answer
 		return
 	}
-	n.followOwn(r.Context(), q, cursorOf(r), func(l api.LogLine) error { return out.send(l) })
+	n.followLocalLogs(r.Context(), q, cursorOf(r), func(l api.LogLine) error { return out.send(l) })
 }
 
 // followService passes on the lines of one service after a time.
@@ -266,15 +266,15 @@ func (n *streams) followService(ctx context.Context, q logQuery, after time.Time
 	}
 }
 
-func (n *streams) followLogs(ctx context.Context, out *lines, q logQuery, seen *cursors) {
+func (n *streams) followLogs(ctx context.Context, out *lines, q logQuery, seen *streamCursors) {
 	merged := make(chan api.LogLine, 64)
 	q.tail = 0
-	go n.followOwn(ctx, q, seen.of(n.name), func(l api.LogLine) error { return sendOrDone(ctx, merged, l) })
-	go n.followPeers(ctx, seen.resuming(callLogs, q.values()), func(node string, b []byte) {
+	go n.followLocalLogs(ctx, q, seen.of(n.name), func(l api.LogLine) error { return sendOrDone(ctx, merged, l) })
+	go n.followPeers(ctx, seen.resumeCall(callLogs, q.values()), func(node string, b []byte) {
 		var l api.LogLine
 		if json.Unmarshal(b, &l) == nil && q.matches(l.At, l.Text) {
 			l.Node = node
-			seen.saw(node, l.At)
+			seen.advance(node, l.At)
 			_ = sendOrDone(ctx, merged, l)
 		}
 	})

@@ -16,8 +16,8 @@ import (
 
 // This file joins the logs of several services on one node.
 
-// newLogsEvery is how often a followed system is searched for services that have come since.
-const newLogsEvery = time.Second
+// newLogScanInterval is how often a followed system is searched for services that have come since.
+const newLogScanInterval = time.Second
 
 func (q logQuery) isOfOneService() bool { return q.service != "" && !strings.Contains(q.service, ",") }
 
@@ -26,7 +26,7 @@ func (q logQuery) of(service string) logQuery {
 	return q
 }
 
-func (n *streams) knowsServices(ctx context.Context, q logQuery) error {
+func (n *streams) checkServicesExist(ctx context.Context, q logQuery) error {
 	if q.service == "" {
 		if n.known.State().Systems.Has(q.system) || n.known.fsm.Leader() == "" {
 			return nil
@@ -53,8 +53,8 @@ func (n *streams) loggedServices(q logQuery) (services []string) {
 	return services
 }
 
-// ownLines returns the newest lines of this node.
-func (n *streams) ownLines(ctx context.Context, q logQuery) logLines {
+// localLogLines returns the newest lines of this node.
+func (n *streams) localLogLines(ctx context.Context, q logQuery) logLines {
 	if q.isOfOneService() {
 		return n.serviceLines(ctx, q)
 	}
@@ -69,8 +69,8 @@ func (n *streams) ownLines(ctx context.Context, q logQuery) logLines {
 	return func(yield func(api.LogLine) bool) { slices.Values(lastLines(mergeLogs(all), q.tail))(yield) }
 }
 
-// followOwn passes on the lines after a cursor, or else those that are written from now on. Several goroutines may call send.
-func (n *streams) followOwn(ctx context.Context, q logQuery, cursor time.Time, send func(api.LogLine) error) {
+// followLocalLogs passes on the lines after a cursor, or else those that are written from now on. Several goroutines may call send.
+func (n *streams) followLocalLogs(ctx context.Context, q logQuery, cursor time.Time, send func(api.LogLine) error) {
 	after := resumeAt(cursor, time.Now())
 	if q.isOfOneService() {
 		n.followService(ctx, q, after, send)
@@ -78,7 +78,7 @@ func (n *streams) followOwn(ctx context.Context, q logQuery, cursor time.Time, s
 	}
 	var followers sync.WaitGroup
 	defer followers.Wait()
-	for followed := map[string]bool{}; ctx.Err() == nil; wait.For(ctx, newLogsEvery) {
+	for followed := map[string]bool{}; ctx.Err() == nil; wait.For(ctx, newLogScanInterval) {
 		for _, service := range n.loggedServices(q) {
 			if !followed[service] {
 				followed[service] = true

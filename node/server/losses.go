@@ -17,7 +17,7 @@ import (
 	"github.com/isonomia-mesh/isonomia/node/internal/api/rpc"
 )
 
-// salvage tells what take-overs have left of a service's writes, brings files back, or dismisses the problem.
+// salvage lists the writes that take-overs (failovers to a snapshot) have lost, recovers files from them, or dismisses the problem.
 func (n *Server) salvage(ctx context.Context, req api.SalvageRequest) (api.Salvage, error) {
 	req.System = systemOf(req.System)
 	out := api.Salvage{Losses: []string{}, Files: []api.SalvagedFile{}, Generation: req.Generation}
@@ -41,7 +41,7 @@ func (n *Server) salvage(ctx context.Context, req api.SalvageRequest) (api.Salva
 	}
 	switch {
 	case req.Dismiss:
-		return out, n.dismiss(ctx, req, losses)
+		return out, n.dismissLosses(ctx, req, losses)
 	case out.Generation == 0 && len(req.Paths) > 0:
 		return out, &api.Error{Code: api.CodeNotFound, Message: "no take-over (failover to a snapshot) has left a saved copy of the old data of " + req.Service,
 			Hint: "To recover files from another snapshot, give its number: see isonomia snapshots " + req.Service + "."}
@@ -56,7 +56,7 @@ func (n *Server) salvage(ctx context.Context, req api.SalvageRequest) (api.Salva
 	return out, err
 }
 
-func (n *Server) dismiss(ctx context.Context, req api.SalvageRequest, losses []state.Loss) error {
+func (n *Server) dismissLosses(ctx context.Context, req api.SalvageRequest, losses []state.Loss) error {
 	for _, loss := range losses {
 		if err := n.Propose(ctx, state.DismissLoss{Key: loss.Key()}); err != nil {
 			return err
@@ -83,7 +83,7 @@ func (n *Server) salvageFiles(ctx context.Context, s *state.State, req api.Salva
 		req.Paths[i] = path.Join(".", chosen)
 	}
 	return rpc.On(ctx, callSalvage, n.nodes, r.Node, req, func(ctx context.Context, req api.SalvageRequest) (api.Salvage, error) {
-		out, err := n.cfg.Agent.Salvage(ctx, r, baseOf(s, stray), stray, req.Paths)
+		out, err := n.cfg.Agent.Salvage(ctx, r, takeOverBase(s, stray), stray, req.Paths)
 		if out.Whole && len(req.Paths) > 0 {
 			err = &api.Error{Code: api.CodeConflict, Message: "recovering individual files would damage the data of " + r.Service,
 				Hint: fmt.Sprintf("Export the whole snapshot, and load it elsewhere: isonomia snapshots export %s@%d", r.Service, stray.Generation)}
@@ -92,8 +92,8 @@ func (n *Server) salvageFiles(ctx context.Context, s *state.State, req api.Salva
 	})
 }
 
-// baseOf returns the snapshot from which the service went on without a stray, or else its newest.
-func baseOf(s *state.State, stray state.Snapshot) state.Snapshot {
+// takeOverBase returns the snapshot from which a service continued when the stray snapshot's data was left behind, or else its newest snapshot.
+func takeOverBase(s *state.State, stray state.Snapshot) state.Snapshot {
 	copies := s.Copies(stray.CustodyKey())
 	for _, loss := range s.LossesOf(stray.CustodyKey()) {
 		if loss.Stray == stray.Generation && copies.Reaches(loss.Base) {
@@ -105,7 +105,7 @@ func baseOf(s *state.State, stray state.Snapshot) state.Snapshot {
 	return *best.Snapshot
 }
 
-// postStartEmpty lets a service whose data are lost begin anew.
+// postStartEmpty starts a service with empty data after its data was lost.
 func (n *Server) postStartEmpty(r *http.Request) (any, error) {
 	req, err := decode[api.StartEmptyRequest](r)
 	if err != nil {
@@ -120,7 +120,7 @@ func (n *Server) postStartEmpty(r *http.Request) (any, error) {
 		if !s.CanStartEmpty(component) {
 			continue
 		}
-		p := emptyPlan(s, component)
+		p := startEmptyPlan(s, component)
 		if req.DryRun {
 			return p, nil
 		}
@@ -143,9 +143,9 @@ func (n *Server) startEmpty(r *http.Request, s *state.State, component string) (
 			return err
 		}
 	}
-	// Otherwise it could start on old files.
+	// Remove old data on all nodes first, or the service could start on it.
 	system, service, _ := state.SplitCustodyKey(component)
-	for _, a := range rpc.OnEach(r.Context(), callGC, n.nodes.Skipping(n.whyDown), nodesByName(s), api.GCRequest{System: system, Services: []string{service}}, n.collectHere) {
+	for _, a := range rpc.OnEach(r.Context(), callGC, n.nodes.Skipping(n.skipReasonIfDown), nodesByName(s), api.GCRequest{System: system, Services: []string{service}}, n.collectHere) {
 		if a.Err != nil && plan.Hosts(s, a.Node, component) {
 			return fmt.Errorf("cannot check %s for old data of %s: %w", s.NodeName(a.Node), service, a.Err)
 		}
@@ -158,7 +158,7 @@ func (n *Server) startEmpty(r *http.Request, s *state.State, component string) (
 	return n.Propose(r.Context(), state.StartEmpty{Component: component, Epoch: s.Custody.At(component).Epoch})
 }
 
-func emptyPlan(s *state.State, component string) api.ActionPlan {
+func startEmptyPlan(s *state.State, component string) api.ActionPlan {
 	_, service, _ := state.SplitCustodyKey(component)
 	p := newActionPlan("Start %s without data", service)
 	p.stepf("The service's old data on other nodes is saved as stray snapshots, which are never restored automatically.")

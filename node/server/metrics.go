@@ -13,8 +13,8 @@ import (
 	"github.com/isonomia-mesh/isonomia/node/internal/monitor/metrics"
 )
 
-// scrapePatience is how long another node may take for its metrics. Prometheus waits 10 s by default.
-const scrapePatience = 8 * time.Second
+// scrapeTimeout is how long another node may take for its metrics. Prometheus waits 10 s by default.
+const scrapeTimeout = 8 * time.Second
 
 func (n *Server) getMetrics(w http.ResponseWriter, r *http.Request) {
 	if instance := r.URL.Query().Get("instance"); instance != "" {
@@ -46,7 +46,7 @@ func (n *Server) scrape(r *http.Request) (families metrics.Families, err error) 
 }
 
 func (n *Server) askMetrics(ctx context.Context, id string, cluster bool) (metrics.Families, error) {
-	ctx, cancel := context.WithTimeout(ctx, scrapePatience)
+	ctx, cancel := context.WithTimeout(ctx, scrapeTimeout)
 	defer cancel()
 	b, err := rpc.On(ctx, callMetrics, n.present, id, cluster, n.handleMetrics)
 	if err != nil {
@@ -72,7 +72,7 @@ func (n *Server) ownMetrics(ctx context.Context, cluster bool) (metrics.Families
 	reading, _ := n.ownUsage(ctx, struct{}{})
 	node := metrics.Node{ID: n.id.ID, Version: n.cfg.Version, State: s, Usage: reading, Raft: n.fsm.Stats(), Store: n.cfg.Store.Stats()}
 	if n.cfg.Network != nil {
-		brief, cancel := context.WithTimeout(ctx, scrapePatience/4)
+		brief, cancel := context.WithTimeout(ctx, scrapeTimeout/4)
 		defer cancel()
 		node.Proxy, _ = n.cfg.Network.Stats(brief) // without an answer its series are absent
 	}
@@ -82,7 +82,7 @@ func (n *Server) ownMetrics(ctx context.Context, cluster bool) (metrics.Families
 			node.Peers = append(node.Peers, metrics.Peer{Status: n.cfg.Mesh.Status(id), Relayed: n.cfg.Mesh.Via(id) != "", Sample: sample})
 		}
 	}
-	if !reports || n.known.knowsNothing() {
+	if !reports || n.known.hasNoState() {
 		return metrics.Of(node, nil)
 	}
 	var systems []string

@@ -9,12 +9,12 @@ import (
 	"github.com/isonomia-mesh/isonomia/node/api"
 )
 
-// unquestionedMemory is what a model may always take: a node that is short of memory must still accept its remedy.
-const unquestionedMemory = 64 << 20
+// alwaysAllowedModelMemory is the memory that parsing a model may always take, so that a node short of memory still accepts a deploy that fixes it.
+const alwaysAllowedModelMemory = 64 << 20
 
-// checkMemory refuses a new model for which the kernel might kill this agent. The limits of models allow texts that take
+// checkModelFitsMemory refuses a new model for which the kernel might kill this agent. The limits of models allow texts that take
 // gigabytes to parse, and many nodes have less.
-func checkMemory(files map[string][]byte, available func() int64) error {
+func checkModelFitsMemory(files map[string][]byte, available func() int64) error {
 	if modelSize(files) > config.MaxSourceBytes {
 		return nil // the parser refuses it unread
 	}
@@ -22,10 +22,10 @@ func checkMemory(files map[string][]byte, available func() int64) error {
 	for _, text := range files {
 		need += limits.Memory(text)
 	}
-	if need <= unquestionedMemory || need <= available() {
+	if need <= alwaysAllowedModelMemory || need <= available() {
 		return nil
 	}
-	debug.FreeOSMemory() // the garbage of the plan must not count against its deploy
+	debug.FreeOSMemory() // free the garbage from planning, so that it does not count against the deploy
 	if have := available(); need > have {
 		return &api.Error{Code: api.CodeFailed,
 			Message: fmt.Sprintf("reading this model may take %d MiB of memory, and the node or its leader has %d MiB available", need>>20, have>>20),

@@ -19,7 +19,7 @@ func TestModelMustFitIntoMemory(t *testing.T) {
 		"empty lines":                      {strings.Repeat("\n", len(dense)), 512 << 20, true},
 		"an ordinary model on a full node": {strings.Repeat(`service "a" { type = "echo" }`+"\n", 1000), 0, false},
 	} {
-		err := checkMemory(map[string][]byte{"services.hcl": []byte(c.text)}, func() int64 { return c.available })
+		err := checkModelFitsMemory(map[string][]byte{"services.hcl": []byte(c.text)}, func() int64 { return c.available })
 		if (err != nil) != c.refused {
 			t.Errorf("%s: %v", name, err)
 		}

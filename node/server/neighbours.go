@@ -24,7 +24,7 @@ func (n *deploys) checkNewUses(ctx context.Context, s *state.State, u *change) e
 		model = stored
 	}
 	uses := u.plan.NewUses(s, model, u.draft.Excluded)
-	if err := checkNeighbours(ctx, s, uses); err != nil {
+	if err := checkAccessToOtherSystems(ctx, s, uses); err != nil {
 		return err
 	}
 	if err := n.checkLoginAccounts(ctx, s, &u.plan, uses); err != nil {
@@ -38,8 +38,8 @@ func (n *deploys) checkNewUses(ctx context.Context, s *state.State, u *change) e
 	return nil
 }
 
-// checkNeighbours refuses uses that would lead into a system for which the caller has no right.
-func checkNeighbours(ctx context.Context, s *state.State, uses []plan.NewUse) error {
+// checkAccessToOtherSystems refuses uses that would lead into a system for which the caller has no right.
+func checkAccessToOtherSystems(ctx context.Context, s *state.State, uses []plan.NewUse) error {
 	isForeign := func(system string) bool { return !access.MaySee(ctx, s, system) }
 	for _, use := range uses {
 		if use.ReachesAll != "" && !access.MaySeeAll(ctx, s) {

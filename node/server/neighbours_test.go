@@ -21,7 +21,7 @@ func TestWhoMayJoinANetwork(t *testing.T) {
 	}
 	for network, may := range map[string]bool{"new": true, "proxy": true, "joined": true, "blog_default": true, "vault": false, "bank_default": false, "later_default": false} {
 		p := plan.Plan{System: "shop", Added: []state.InstanceSpec{container("shop", network)}}
-		if err := checkNeighbours(access.WithToken(t.Context(), s, "id", ""), s, p.NewUses(s, &config.Model{}, nil)); may != (err == nil) {
+		if err := checkAccessToOtherSystems(access.WithToken(t.Context(), s, "id", ""), s, p.NewUses(s, &config.Model{}, nil)); may != (err == nil) {
 			t.Errorf("%s: %v", network, err)
 		}
 	}

@@ -19,25 +19,25 @@ func (n *Server) planOneOff(_ context.Context, req api.OneOffRequest) (api.OneOf
 	if slices.ContainsFunc(s.ServiceInstances(systemOf(req.System), req.Service), isJob) {
 		return api.OneOffPlan{Job: true}, nil
 	}
-	inst, err := oneOffOriginal(s, n.id.ID, req.ExecRequest)
+	inst, err := oneOffTemplateInstance(s, n.id.ID, req.ExecRequest)
 	return api.OneOffPlan{Node: s.NodeName(inst.Node)}, err
 }
 
 // postOneOff opens a session in a fresh instance. A database has no second instance: there it is exec.
 func (n *Server) postOneOff(w http.ResponseWriter, r *http.Request, req api.OneOffRequest, body []byte) error {
-	inst, err := oneOffOriginal(n.known.State(), n.id.ID, req.ExecRequest)
+	inst, err := oneOffTemplateInstance(n.known.State(), n.id.ID, req.ExecRequest)
 	switch {
 	case err != nil:
 		return err
 	case len(req.Command) == 0:
 		return &api.Error{Code: api.CodeUsage, Message: "the command is missing"}
 	case inst.Node != n.id.ID:
-		return n.passOn(w, r, callOneOff, inst, body)
+		return n.forwardSession(w, r, callOneOff, inst, body)
 	case !types.Runs(inst.Spec.Type) || n.cfg.Agent.ServesDatabase(inst):
 		return n.execHere(w, r, inst, req.ExecRequest)
 	}
-	n.tellSession(r, inst, req.User, filepath.Base(req.Command[0])+" was run in a fresh instance")
-	ctx, done := n.while(r.Context(), inst, func(s *state.State) bool { return holdsItsPlace(s, inst.Key) })
+	n.emitSessionEvent(r, inst, req.User, filepath.Base(req.Command[0])+" was run in a fresh instance")
+	ctx, done := n.contextWhile(r.Context(), inst, func(s *state.State) bool { return isStillPlaced(s, inst.Key) })
 	defer done()
 	return serveSession(ctx, w, r, req.Terminal, func(ctx context.Context, b process.Beside) (code int, err error) {
 		err = n.cfg.Agent.RunOneOff(ctx, inst, func(ctx context.Context, fresh process.OneOff) (err error) {
@@ -53,8 +53,8 @@ func (n *Server) postOneOff(w http.ResponseWriter, r *http.Request, req api.OneO
 
 // copyInFreshInstance reaches the volumes of a local service that has no process.
 func (n *Server) copyInFreshInstance(w http.ResponseWriter, r *http.Request, inst state.Instance, req api.CopyRequest) error {
-	n.tellSession(r, inst, req.User, "cp was run in a fresh instance")
-	ctx, done := n.while(r.Context(), inst, func(s *state.State) bool { return holdsItsPlace(s, inst.Key) })
+	n.emitSessionEvent(r, inst, req.User, "cp was run in a fresh instance")
+	ctx, done := n.contextWhile(r.Context(), inst, func(s *state.State) bool { return isStillPlaced(s, inst.Key) })
 	defer done()
 	return serveSession(ctx, w, r, nil, func(ctx context.Context, b process.Beside) (code int, err error) {
 		err = n.cfg.Agent.RunOneOff(ctx, inst, func(ctx context.Context, fresh process.OneOff) (err error) {
@@ -66,15 +66,15 @@ func (n *Server) copyInFreshInstance(w http.ResponseWriter, r *http.Request, ins
 	})
 }
 
-// holdsItsPlace reports whether an instance, running or not, still has its packages, its user id and its data on its node.
-func holdsItsPlace(s *state.State, key string) bool {
+// isStillPlaced reports whether an instance, running or not, still has its packages, its user id and its data on its node.
+func isStillPlaced(s *state.State, key string) bool {
 	r, ok := s.Instances.Get(key)
 	hasData := !r.Managed || s.Custody.At(r.CustodyKey()).IsWith(r.InstanceSpec)
 	return ok && hasData && !r.Moving() && !s.Nodes.At(r.Node).Down && (!r.Obsolete || r.Phase == state.Active)
 }
 
-// oneOffOriginal finds the instance that a fresh one is modelled on: one that runs, or else one that is stopped, sleeps or fails.
-func oneOffOriginal(s *state.State, here string, req api.ExecRequest) (state.Instance, error) {
+// oneOffTemplateInstance finds the instance that a fresh one is modelled on: one that runs, or else one that is stopped, sleeps or fails.
+func oneOffTemplateInstance(s *state.State, here string, req api.ExecRequest) (state.Instance, error) {
 	inst, err := findInstance(s, here, req, isActive)
 	if api.CodeOf(err) != api.CodeConflict {
 		return inst, err
@@ -86,7 +86,7 @@ func oneOffOriginal(s *state.State, here string, req api.ExecRequest) (state.Ins
 	slices.SortStableFunc(all, func(a, b state.Instance) int { return preference(a, here) - preference(b, here) })
 	for _, r := range all {
 		meant := (req.Node == "" || s.NodeName(r.Node) == req.Node) && (req.Index == nil || r.Index == *req.Index)
-		if meant && types.Runs(r.Spec.Type) && holdsItsPlace(s, r.Key) {
+		if meant && types.Runs(r.Spec.Type) && isStillPlaced(s, r.Key) {
 			return r, nil
 		}
 	}

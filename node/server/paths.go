@@ -39,7 +39,7 @@ func (n *deploys) checkPaths(ctx context.Context, s *state.State, req api.PlanRe
 
 // askPaths returns the facts by path and node. A node is asked only about what it lets services mount.
 func (n *deploys) askPaths(ctx context.Context, s *state.State, uses []plan.PathUse) map[string]map[string]plan.PathFacts {
-	ctx, cancel := context.WithTimeout(ctx, queryTimeout(n.fsm, deployedPatience))
+	ctx, cancel := context.WithTimeout(ctx, queryTimeout(n.fsm, deployedPackageTimeout))
 	defer cancel()
 	facts, asked := map[string]map[string]plan.PathFacts{}, map[string][]string{}
 	for _, use := range uses {
@@ -55,7 +55,7 @@ func (n *deploys) askPaths(ctx context.Context, s *state.State, uses []plan.Path
 	var asking sync.WaitGroup
 	for id, paths := range asked {
 		asking.Go(func() {
-			found, _ := n.pathsOn(ctx, id, paths) // JudgePath knows what silence means
+			found, _ := n.pathsOn(ctx, id, paths) // JudgePath handles nodes that do not answer
 			mu.Lock()
 			defer mu.Unlock()
 			for _, path := range paths {
@@ -76,7 +76,7 @@ func (n *deploys) pathsOn(ctx context.Context, node string, paths []string) (map
 	return rpc.Ask(ctx, callPaths, n.nodes.Peers, node, paths)
 }
 
-// answerPaths does not outwait its caller for a file server that hangs.
+// answerPaths inspects paths on this node. It returns when ctx ends, even if a network file system hangs.
 func (n *deploys) answerPaths(ctx context.Context, paths []string) (map[string]plan.PathFacts, error) {
 	done := make(chan map[string]plan.PathFacts, 1)
 	go func() {

@@ -11,14 +11,14 @@ import (
 	"github.com/isonomia-mesh/isonomia/node/peer"
 )
 
-const withFilesTimeout = 2 * time.Second
+const instancesWithFilesTimeout = 2 * time.Second
 
 // confirmPauses asks the nodes for what State cannot tell: which of the instances that a plan replaces have files.
 func (n *deploys) confirmPauses(ctx context.Context, s *state.State, p *plan.Plan) {
 	if !slices.ContainsFunc(p.Changes, func(c plan.Change) bool { return c.Action == plan.ActRestart && c.Pause == "" }) {
 		return
 	}
-	ctx, cancel := context.WithTimeout(ctx, queryTimeout(n.fsm, withFilesTimeout))
+	ctx, cancel := context.WithTimeout(ctx, queryTimeout(n.fsm, instancesWithFilesTimeout))
 	defer cancel()
 	byNode := map[string][]string{}
 	for _, key := range p.Gone {
@@ -28,7 +28,7 @@ func (n *deploys) confirmPauses(ctx context.Context, s *state.State, p *plan.Pla
 	}
 	hasFiles := map[string]bool{}
 	for _, a := range peer.Each(state.SortedKeys(byNode), func(id string) ([]string, error) {
-		return rpc.On(ctx, callWithFiles, n.nodes, id, byNode[id], n.withFiles)
+		return rpc.On(ctx, callInstancesWithFiles, n.nodes, id, byNode[id], n.instancesWithFiles)
 	}) {
 		for _, key := range byNode[a.Node] { // without an answer, the instance's own start is the best evidence
 			hasFiles[key] = slices.Contains(a.Value, key) || a.Err != nil && s.Instances.At(key).Alone
@@ -37,8 +37,8 @@ func (n *deploys) confirmPauses(ctx context.Context, s *state.State, p *plan.Pla
 	p.ExplainPauses(s, hasFiles)
 }
 
-// withFiles returns those of the instance keys that have files on this node.
-func (n *deploys) withFiles(_ context.Context, keys []string) (found []string, _ error) {
+// instancesWithFiles returns those of the instance keys that have files on this node.
+func (n *deploys) instancesWithFiles(_ context.Context, keys []string) (found []string, _ error) {
 	s := n.fsm.State()
 	for _, key := range slices.Compact(slices.Sorted(slices.Values(keys))) {
 		if r := s.Instances.At(key); r.Node == n.id.ID && n.hasFiles(r.InstanceSpec) {

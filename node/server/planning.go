@@ -64,7 +64,7 @@ func (n *deploys) postPlan(r *http.Request) (any, error) {
 		u.plan.Warnings = append(u.plan.Warnings, stranded.Warning())
 	}
 	u.plan.Warnings = slices.Concat(u.plan.Warnings, health.Unstoppable(s, u.plan), health.AbandonedWays(s, u.plan), n.takenPorts(ctx, s, u.plan))
-	u.plan.Warnings = append(u.plan.Warnings, skippedSQL(sql)...)
+	u.plan.Warnings = append(u.plan.Warnings, skippedMigrationWarnings(sql)...)
 	voters := plan.VotersIn(s, Voters(n.fsm))
 	cost, disagreements := n.plannedCost(ctx, s, &u, voters)
 	u.plan.Warnings = append(u.plan.Warnings, disagreements...)

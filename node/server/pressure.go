@@ -14,15 +14,15 @@ import (
 	"github.com/isonomia-mesh/isonomia/node/internal/api/rpc"
 )
 
-// heardPressures keeps the last report of each node: a starved node is the one that does not answer.
-type heardPressures struct {
+// pressureReports keeps each node's last resource pressure report, because an overloaded node may not answer the next request.
+type pressureReports struct {
 	mu sync.Mutex // guards the fields; their maps are replaced, and never changed
 	// Both are by node id.
 	reports map[string]health.HeardPressure
 	memory  plan.MemoryUse
 }
 
-func (h *heardPressures) add(s *state.State, news map[string]health.Pressure) {
+func (h *pressureReports) add(s *state.State, news map[string]health.Pressure) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	reports := map[string]health.HeardPressure{}
@@ -42,7 +42,7 @@ func (h *heardPressures) add(s *state.State, news map[string]health.Pressure) {
 	h.memory = memory
 }
 
-func (h *heardPressures) all() map[string]health.HeardPressure {
+func (h *pressureReports) all() map[string]health.HeardPressure {
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	return h.reports
@@ -70,9 +70,9 @@ func (n *Server) ownPressure(context.Context, struct{}) (health.Pressure, error)
 	return n.meter.Pressure().Brief(), nil
 }
 
-// followVoters has a voter hear the other voters, so that it knows what has become of a leader that it succeeds.
-// The leader hears all nodes when it looks for problems.
-func (n *Server) followVoters(ctx context.Context) error {
+// pollVoterPressure has each voter collect the other voters' pressure reports, so that a new leader can explain why the old one failed. The leader
+// collects all reports when it looks for problems.
+func (n *Server) pollVoterPressure(ctx context.Context) error {
 	const (
 		pause    = 15 * time.Second
 		patience = 5 * time.Second

@@ -10,9 +10,9 @@ import (
 	"github.com/isonomia-mesh/isonomia/node/internal/api/rpc"
 )
 
-var callLookAgain = rpc.Call[rpc.None, rpc.None]{Pattern: "POST /look-again", From: rpc.Managers, Idempotent: true, Timeout: 4 * time.Second}
+var callRefreshNodeFacts = rpc.Call[rpc.None, rpc.None]{Pattern: "POST /look-again", From: rpc.Managers, Idempotent: true, Timeout: 4 * time.Second}
 
-// composeError refuses a model that parses, and does not suit the nodes as State describes them.
+// composeError is the error for a model that parses, but cannot be placed on the nodes as State describes them.
 type composeError struct{ error }
 
 func (e composeError) Unwrap() error { return e.error }
@@ -20,10 +20,10 @@ func (e composeError) Unwrap() error { return e.error }
 // probeNodes has the nodes bring their facts in State up to date. Those that do not answer keep theirs.
 func (n *Server) probeNodes(ctx context.Context, s *state.State) {
 	up := slices.DeleteFunc(nodesByName(s), func(id string) bool { return !s.Nodes.At(id).Takes() })
-	rpc.OnEach(ctx, callLookAgain, n.present, up, rpc.None{}, n.lookAgain)
+	rpc.OnEach(ctx, callRefreshNodeFacts, n.present, up, rpc.None{}, n.refreshNodeFacts)
 }
 
-func (n *Server) lookAgain(ctx context.Context, _ rpc.None) (rpc.None, error) {
+func (n *Server) refreshNodeFacts(ctx context.Context, _ rpc.None) (rpc.None, error) {
 	if n.cfg.LookAgain == nil {
 		return rpc.None{}, nil
 	}

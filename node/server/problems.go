@@ -36,7 +36,7 @@ func (n *Server) getSystems(r *http.Request) (any, error) {
 	return out.Assessed(), nil
 }
 
-// observe asks each node once, however many systems there are. patience is for a LAN.
+// observe collects the observations of all nodes, asking each only once for all systems. patience is the timeout on a LAN.
 func (n *Server) observe(ctx context.Context, s *state.State, systems []string, patience time.Duration) (health.Observations, map[string]agent.Observation) {
 	seen := n.observeCluster(s)
 	var instances []state.Instance
@@ -53,7 +53,7 @@ func (n *Server) observe(ctx context.Context, s *state.State, systems []string, 
 	var silent, silentProxies map[string]string
 	ports.Go(func() { seen.Listeners, silent = n.askListeners(ctx, s) })
 	ports.Go(func() { seen.Proxies, silentProxies = n.askProxies(ctx, s) })
-	ports.Go(func() { seen.Visits = n.askVisits(ctx, seen.Leader) })
+	ports.Go(func() { seen.Visits = n.askIngressReachability(ctx, seen.Leader) })
 	var untallied []string
 	ports.Go(func() {
 		seen.Requests, untallied = n.tally(ctx, health.TallyQuery{System: only, Ages: health.RequestAges()}, patience)
@@ -128,7 +128,7 @@ func (n *Server) observeCluster(s *state.State) health.Observations {
 			o.Fault = err.Error()
 		}
 		if sample, ok := n.cfg.Mesh.Sample(id); ok && sample.HasOffset {
-			o.ClockOffset = max(0, sample.Offset.Abs()-sample.RTT/2) // the least that the measurement proves
+			o.ClockOffset = max(0, sample.Offset.Abs()-sample.RTT/2) // the smallest offset that is consistent with the measurement
 		}
 		if n.cfg.GoneSince != nil {
 			o.GoneSince = n.cfg.GoneSince(id)
@@ -141,10 +141,10 @@ func (n *Server) observeCluster(s *state.State) health.Observations {
 // wantedCache keeps status from parsing a model more than once in a generation.
 type wantedCache struct {
 	mu       sync.Mutex
-	bySystem map[string]wantedAt
+	bySystem map[string]wantedCacheEntry
 }
 
-type wantedAt struct {
+type wantedCacheEntry struct {
 	system state.System
 	index  uint64
 	wanted health.Wanted
@@ -154,7 +154,7 @@ func (c *wantedCache) of(s *state.State, system string) health.Wanted {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	if sys, had := s.Systems.At(system), c.bySystem[system]; had.system != sys || had.wanted.DependsOnNodes() && had.index != s.Index {
-		c.bySystem[system] = wantedAt{sys, s.Index, health.WantedBy(ParseModel, s, system)}
+		c.bySystem[system] = wantedCacheEntry{sys, s.Index, health.WantedBy(ParseModel, s, system)}
 	}
 	return c.bySystem[system].wanted
 }

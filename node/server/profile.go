@@ -18,8 +18,8 @@ import (
 )
 
 const (
-	cpuProfile      = "cpu"
-	profilePatience = 30 * time.Second // for a node, beyond the time that it samples
+	cpuProfile          = "cpu"
+	profileExtraTimeout = 30 * time.Second // for a node, beyond the time that it samples
 )
 
 type profileRequest struct {
@@ -47,7 +47,7 @@ func (n *Server) profile(r *http.Request) ([]byte, error) {
 		return nil, err
 	}
 	req := profileRequest{Kind: cmp.Or(r.URL.Query().Get("kind"), cpuProfile), Seconds: seconds}
-	ctx, cancel := context.WithTimeout(r.Context(), time.Duration(min(seconds, api.MaxProfileSeconds))*time.Second+profilePatience)
+	ctx, cancel := context.WithTimeout(r.Context(), time.Duration(min(seconds, api.MaxProfileSeconds))*time.Second+profileExtraTimeout)
 	defer cancel()
 	return rpc.On(ctx, callProfile, n.present, id, req, takeProfile)
 }

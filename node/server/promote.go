@@ -14,7 +14,7 @@ import (
 
 // reconcile.PlanPromotion decides what isonomia promote does. This file shows that plan, and carries it out.
 
-// kindSwitchover is a request only: in State it is a deploy.
+// kindSwitchover is a kind of request only; State records it as a deploy.
 const kindSwitchover = "switchover"
 
 func (n *Server) decidePromotion(ctx context.Context, req api.PromoteRequest) (*state.State, reconcile.PromotePlan, error) {
@@ -32,7 +32,7 @@ func (n *Server) decidePromotion(ctx context.Context, req api.PromoteRequest) (*
 	if err != nil {
 		return s, reconcile.PromotePlan{}, err
 	}
-	p, err := refusalAsAPI(reconcile.PlanPromotion(s, reconcile.PromoteRequest{System: r.System, Service: r.Service, To: to.ID}, n.survey(ctx, s, r.CustodyKey())))
+	p, err := refusalAsAPI(reconcile.PlanPromotion(s, reconcile.PromoteRequest{System: r.System, Service: r.Service, To: to.ID}, n.surveyReplicaPositions(ctx, s, r.CustodyKey())))
 	return s, p, err
 }
 
@@ -42,7 +42,7 @@ func (n *Server) previewPromotion(ctx context.Context, req api.PromoteRequest) (
 		return api.ActionPlan{}, err
 	}
 	p, err := promotePlan(s, d, req.Force)
-	n.warnOfHeir(ctx, s, d.Instance.CustodyKey(), &p)
+	n.warnOfCandidate(ctx, s, d.Instance.CustodyKey(), &p)
 	return p, err
 }
 
@@ -68,7 +68,7 @@ func promotePlan(s *state.State, d reconcile.PromotePlan, force bool) (api.Actio
 		p.stepf("Each replica is saved as a stray snapshot when its node is up, and is then cloned again from the primary.")
 	default:
 		p.stepf("The primary on %s is demoted: it acknowledges no further %s, and its connections are reset.", d.Holder.Name, plan.WriteNoun(r.CustodyKey()))
-		p.stepf("The replica on %s becomes the primary, with %s: %s.", to, cargoOf(r), p.Promotion.Loss())
+		p.stepf("The replica on %s becomes the primary, with %s: %s.", to, describePromotedData(r), p.Promotion.Loss())
 	}
 	p.warnOfLoss(d.RestorePlan)
 	return p.ActionPlan, nil

@@ -19,8 +19,8 @@ func apiPromotion(s *state.State, component string, heir state.Replica) *api.Pro
 		Mirror: state.IsMirror(component), Unconfirmed: heir.Problem == reconcile.Unconfirmed}
 }
 
-// cargoOf names what a promotion takes along.
-func cargoOf(r state.Instance) string {
+// describePromotedData names the data that moves to another node in a promotion.
+func describePromotedData(r state.Instance) string {
 	if r.IsMirror() {
 		return "all mirrored data and the services that use it"
 	}
@@ -38,13 +38,13 @@ func promotionPlan(s *state.State, d reconcile.RestorePlan, force bool) (api.Act
 	if lease.Term > 0 {
 		p.stepf("The cluster waits until %s can no longer be running on %s: its lease expires within %v.", r.Service, d.Holder.Name, lease.Term)
 	}
-	p.stepf("The replica becomes the primary, with %s: %s.", cargoOf(r), promotion.Loss())
+	p.stepf("The replica becomes the primary, with %s: %s.", describePromotedData(r), promotion.Loss())
 	p.warnOfLoss(d)
 	if lease.MayRun {
 		p.warnf("%s may still answer clients on %s: switch that machine off if you can", r.Service, d.Holder.Name)
 	}
 	in, _ := s.Intent(r.System, s.Systems.At(r.System).Intent)
-	moves, err := forecast(d.After(s), in, false)
+	moves, err := predictAPIPlan(d.After(s), in, false)
 	p.Plans = append(p.Plans, moves)
 	return p.ActionPlan, err
 }
@@ -58,8 +58,8 @@ func (p *actionPlan) warnOfLoss(d reconcile.RestorePlan) {
 	}
 }
 
-// warnOfHeir adds to the plan of a promotion how far its copy goes, and what is wrong with its node.
-func (n *Server) warnOfHeir(ctx context.Context, s *state.State, component string, p *api.ActionPlan) {
+// warnOfCandidate adds to a promotion's plan how recent the candidate replica's data is, and any problem of its node.
+func (n *Server) warnOfCandidate(ctx context.Context, s *state.State, component string, p *api.ActionPlan) {
 	if p.Promotion == nil {
 		return
 	}
@@ -85,8 +85,8 @@ func (n *Server) warnOfHeir(ctx context.Context, s *state.State, component strin
 // surveyTimeout is how long a node may take to read to the end of its WAL.
 const surveyTimeout = 20 * time.Second
 
-// survey asks the nodes that may have data of a server how far those go. A former replica keeps them until isonomia gc.
-func (n *Server) survey(ctx context.Context, s *state.State, component string) reconcile.Copies {
+// surveyReplicaPositions asks the nodes that may have a server's data how far their copies reach. A former replica keeps its data until gc.
+func (n *Server) surveyReplicaPositions(ctx context.Context, s *state.State, component string) reconcile.Copies {
 	var nodes []string
 	for id, node := range s.Nodes.Refs("") {
 		had := plan.Hosts(s, id, component) || s.Keys.At(component).ReadBy(id) && plan.TrustIn(ParseModel, s).Allows(id, component, plan.HoldReplica)
@@ -97,18 +97,18 @@ func (n *Server) survey(ctx context.Context, s *state.State, component string) r
 	return n.cfg.Agent.Replication.Survey(ctx, component, nodes, surveyTimeout)
 }
 
-// withNominees returns s with the best copy of each server whose primary is on a node that is given up, for a plan.
+// withNominees returns a copy of s, for planning, in which each server whose primary is given up has its best copy as promotion candidate.
 func (n *Server) withNominees(ctx context.Context, s *state.State, givenUp func(component, node string) bool) *state.State {
 	for component, all := range s.Replication.All() {
 		if givenUp(component, all.Primary) {
-			s = reconcile.WithBestCopy(s, component, n.survey(ctx, s, component))
+			s = reconcile.WithBestCopy(s, component, n.surveyReplicaPositions(ctx, s, component))
 		}
 	}
 	return s
 }
 
-// checkHeirs refuses to remove the node of a primary if the log would then give its place to a replica that the plan has found damaged.
-func checkHeirs(logged, planned *state.State, removed state.Node) error {
+// checkPromotionCandidates refuses to remove a primary's node if the cluster would then promote a replica that the plan has found damaged.
+func checkPromotionCandidates(logged, planned *state.State, removed state.Node) error {
 	for component, all := range logged.Replication.All() {
 		heir := state.Heir(logged, component)
 		if found, _ := planned.Replication.At(component).Replica(heir.Node); all.Primary == removed.ID && heir.HasAll() && !found.HasAll() {
@@ -125,7 +125,7 @@ func checkHeirs(logged, planned *state.State, removed state.Node) error {
 	return nil
 }
 
-// nominate records an heir that only a plan has named, and returns it as the log has it.
+// nominate records in the log a promotion candidate that only a plan has chosen, and returns the recorded replica.
 func (n *Server) nominate(ctx context.Context, component string, heir state.Replica) (state.Replica, error) {
 	all := n.fsm.State().Replication.At(component)
 	if logged, _ := all.Replica(heir.Node); !heir.Unproven || logged.Unproven {
@@ -141,11 +141,11 @@ func (n *Server) nominate(ctx context.Context, component string, heir state.Repl
 	return heir, err
 }
 
-// promote gives custody to the heir of a plan. A primary whose node is up is deposed in the same entry.
+// promote makes the plan's candidate replica the primary. If the old primary's node is up, it is deposed in the same log entry.
 func (n *Server) promote(ctx context.Context, s *state.State, d reconcile.RestorePlan, force bool) (out api.Restored, err error) {
 	var lease reconcile.LeaseWait
 	if d.Holder.Down {
-		lease, err = n.outwaitLease(ctx, d, force)
+		lease, err = n.awaitLeaseExpiry(ctx, d, force)
 	}
 	if err == nil {
 		d.Heir, err = n.nominate(ctx, d.Instance.CustodyKey(), d.Heir)

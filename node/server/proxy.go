@@ -32,7 +32,7 @@ func (n *Server) askProxies(ctx context.Context, s *state.State) (proxies map[st
 		}
 		return visitors.Serves(s, id)
 	}
-	nodes := slices.DeleteFunc(presentNodes(s), func(id string) bool { return !concerned(id) || n.whyGone(id) != "" })
+	nodes := slices.DeleteFunc(presentNodes(s), func(id string) bool { return !concerned(id) || n.skipReasonIfUnresponsive(id) != "" })
 	return n.askProxiesOf(ctx, s, nodes)
 }
 
@@ -40,7 +40,7 @@ func (n *Server) askProxies(ctx context.Context, s *state.State) (proxies map[st
 func (n *Server) askProxiesOf(ctx context.Context, s *state.State, nodes []string) (proxies map[string]health.Proxy, missing map[string]string) {
 	gone := slices.DeleteFunc(presentNodes(s), func(id string) bool {
 		node := s.Nodes.At(id)
-		return n.whyGone(id) == "" || node.Off || !node.Down && n.fsm.Leader() != "" || !visitors.Serves(s, id)
+		return n.skipReasonIfUnresponsive(id) == "" || node.Off || !node.Down && n.fsm.Leader() != "" || !visitors.Serves(s, id)
 	})
 	alone := make([]bool, len(gone))
 	var knocks sync.WaitGroup

@@ -46,7 +46,7 @@ func (n *Server) postRemove(r *http.Request) (any, error) {
 	had := plan.TrustIn(ParseModel, s).ReadableBy(node.ID)
 	logged := s
 	s = n.withNominees(r.Context(), s, func(_, primary string) bool { return primary == node.ID })
-	if err := checkHeirs(logged, s, node); err != nil {
+	if err := checkPromotionCandidates(logged, s, node); err != nil {
 		return nil, err
 	}
 	out := api.Removal{Node: node.Name, Up: !node.Down, States: statesOf(s, node.ID), Secrets: append([]string{}, had.Secrets...),
@@ -58,7 +58,7 @@ func (n *Server) postRemove(r *http.Request) (any, error) {
 		}
 	}
 	out.At = time.Now().UTC()
-	out.Lost = n.onlyOn(r.Context(), s, node)
+	out.Lost = n.copiesOnlyOn(r.Context(), s, node)
 	if node.Down {
 		out.Unasked = plan.LackWrites(s, node.ID)
 	}

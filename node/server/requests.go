@@ -44,7 +44,7 @@ func (n *Server) tally(ctx context.Context, q health.TallyQuery, patience time.D
 		return true
 	})
 	results := rpc.OnEach(ctx, callTally.Within(patience), n.present, nodes, q, n.ownTally)
-	unheard = slices.DeleteFunc(results.Silent(), func(id string) bool { return n.whyGone(id) != "" })
+	unheard = slices.DeleteFunc(results.Silent(), func(id string) bool { return n.skipReasonIfUnresponsive(id) != "" })
 	answers, _ := results.Split()
 	for id, answer := range answers {
 		all.Merge(answer, len(q.Ages), func(system string) bool { return serves(id, system) })

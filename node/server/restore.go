@@ -38,7 +38,7 @@ func (n *Server) postRestore(r *http.Request) (any, error) {
 		}
 		req.At, req.Service, req.Generation = time.Time{}, snap.Service, snap.Generation
 	}
-	if req, err = n.withOwnSnapshot(r, req); err != nil {
+	if req, err = n.copySnapshotFromFormerName(r, req); err != nil {
 		return nil, err
 	}
 	return betweenCycles(r.Context(), n.fsm.State, req.System, req.Service, func() (any, error) { return n.restore(r.Context(), req) })

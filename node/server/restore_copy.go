@@ -61,7 +61,7 @@ func (n *Server) previewCopySnapshot(ctx context.Context, req api.CopySnapshotRe
 	return p.ActionPlan, nil
 }
 
-// copySnapshot leads the steps of a copy. A node to which one is passed does only that.
+// copySnapshot coordinates the steps of copying a snapshot. A node to which a step is forwarded runs only that step.
 func (n *Server) copySnapshot(r *http.Request, req api.CopySnapshotRequest) (out api.Snapshot, _ error) {
 	s, err := n.cfg.Replica.Read(r.Context())
 	elsewhere, timed := req.FromBackup != "" || req.FromSystem != "" && req.FromSystem != req.System, !req.At.IsZero()
@@ -72,7 +72,7 @@ func (n *Server) copySnapshot(r *http.Request, req api.CopySnapshotRequest) (out
 		return out, &api.Error{Code: api.CodeUsage, Message: "the snapshot must come from another system or from a backup", Hint: "--system specifies the system that receives the data."}
 	case timed && req.Generation != 0, req.FromCarrier != 0 && (timed || elsewhere):
 		return out, &api.Error{Code: api.CodeUsage, Message: "give either a time or the number of a snapshot"}
-	case !access.MaySee(r.Context(), s, req.FromSystem): // a person has one role in all their systems
+	case !access.MaySee(r.Context(), s, req.FromSystem): // MaySee is enough, because a user has the same role in all their systems
 		return out, &api.Error{Code: api.CodeDenied, Message: "refused: copying this snapshot needs the right to deploy system " + req.FromSystem + " too", Hint: "Ask an admin."}
 	}
 	to, err := stateInstance(s, req.System, reconcile.PresentService(s, req.System, req.Service))
@@ -82,19 +82,19 @@ func (n *Server) copySnapshot(r *http.Request, req api.CopySnapshotRequest) (out
 	case err != nil:
 		return out, err
 	case isVolume && req.FromCarrier != 0:
-		return n.asVolume(r, s, to, req)
+		return n.convertServerSnapshotToVolume(r, s, to, req)
 	case to.Server() == "" && (timed && !mayHaveArchive || req.FromCarrier != 0):
 		return out, &api.Error{Code: api.CodeConflict, Hint: "Restore a snapshot: see isonomia snapshots " + req.Service + ".",
 			Message: req.Service + " has no WAL archive: only a service of type postgresql and its databases have one"}
 	case req.FromCarrier != 0:
-		return n.extract(r, s, to, req)
+		return n.extractDatabaseFromServerSnapshot(r, s, to, req)
 	case access.Node(r.Context()) != "":
-		return n.copyHere(r, to, req)
+		return n.copySnapshotLocally(r, to, req)
 	}
 	stuck := n.archiveNewest(r, s, to, req)
 	// The leader surely has the keys of remotes, and may know those of both systems.
 	out, err = rpc.On(r.Context(), callCopySnapshot, n.nodes, cmp.Or(n.fsm.Leader(), n.id.ID), req, func(context.Context, api.CopySnapshotRequest) (api.Snapshot, error) {
-		return n.copyHere(r, to, req)
+		return n.copySnapshotLocally(r, to, req)
 	})
 	if err != nil && stuck != nil {
 		e := *asError(err)
@@ -107,8 +107,8 @@ func (n *Server) copySnapshot(r *http.Request, req api.CopySnapshotRequest) (out
 	return n.copySnapshot(r, api.CopySnapshotRequest{System: req.System, Service: to.Service, FromCarrier: out.Generation})
 }
 
-// archiveNewest brings the source's chain up to date if the time needs that. So it does before a server goes back, which may
-// be asked to go forward again.
+// archiveNewest archives the source's newest WAL if the requested time needs it. It also does so before a server is restored to an earlier time, so
+// that the restore can be undone.
 func (n *Server) archiveNewest(r *http.Request, s *state.State, to state.Instance, req api.CopySnapshotRequest) error {
 	component := recovery.SourceServer(s, cmp.Or(req.FromSystem, req.System), to.InstanceSpec)
 	chains := plan.Chains(s.ComponentSnapshots(component))
@@ -129,8 +129,8 @@ func (n *Server) archiveNewest(r *http.Request, s *state.State, to state.Instanc
 	return err
 }
 
-// copyHere adds the copy to the catalogue. For a carried database that may be a stray snapshot of its server.
-func (n *Server) copyHere(r *http.Request, to state.Instance, req api.CopySnapshotRequest) (api.Snapshot, error) {
+// copySnapshotLocally adds the copy to the catalogue. For a carried database that may be a stray snapshot of its server.
+func (n *Server) copySnapshotLocally(r *http.Request, to state.Instance, req api.CopySnapshotRequest) (api.Snapshot, error) {
 	s, err := n.cfg.Replica.Read(r.Context())
 	if err != nil {
 		return api.Snapshot{}, err
@@ -146,8 +146,8 @@ func (n *Server) copyHere(r *http.Request, to state.Instance, req api.CopySnapsh
 	return n.describe(snap), err
 }
 
-// extract has the server's node, which has the programs, dump a database from a snapshot of the server.
-func (n *Server) extract(r *http.Request, s *state.State, database state.Instance, req api.CopySnapshotRequest) (out api.Snapshot, _ error) {
+// extractDatabaseFromServerSnapshot has the server's node, which has the programs, dump a database from a snapshot of the server.
+func (n *Server) extractDatabaseFromServerSnapshot(r *http.Request, s *state.State, database state.Instance, req api.CopySnapshotRequest) (out api.Snapshot, _ error) {
 	_, service, _ := state.SplitCustodyKey(database.Carrier)
 	server, err := stateInstance(s, req.System, service)
 	if err != nil {
@@ -162,8 +162,8 @@ func (n *Server) extract(r *http.Request, s *state.State, database state.Instanc
 	})
 }
 
-// listed returns a snapshot as lists show it. The newest one of a chain stands for the chain.
-func (n *Server) listed(s *state.State, snap state.Snapshot) api.Snapshot {
+// describeListedSnapshot returns a snapshot as lists show it. The newest one of a chain stands for the chain.
+func (n *Server) describeListedSnapshot(s *state.State, snap state.Snapshot) api.Snapshot {
 	head := plan.LastOfChain(s, snap, func(state.Snapshot) bool { return true })
 	if judged := plan.ChainVerdict(s, head); head.Generation == snap.Generation && snap.Verification.Verdict == "" {
 		snap.Verification, snap.Proven = judged.Verification, judged.Proven

@@ -18,7 +18,7 @@ import (
 	"github.com/isonomia-mesh/isonomia/node/internal/api/rpc"
 )
 
-// kindRestore is a request only: in State it is a deploy.
+// kindRestore is a kind of request only; State records it as a deploy.
 const kindRestore = "restore"
 
 // planRestore composes the newest intent again, with a service on the given node and with the data of a snapshot.
@@ -96,7 +96,7 @@ func (n *Server) restoreInOrder(ctx context.Context, s *state.State, plans []rec
 	if err != nil {
 		return api.Restored{}, err
 	}
-	in, pause, err := n.awaitOutcome(ctx, stoppedBy(s, plans), rep)
+	in, pause, err := n.awaitOutcome(ctx, servicesStoppedByRestores(s, plans), rep)
 	if err != nil {
 		return api.Restored{}, err
 	}
@@ -105,7 +105,7 @@ func (n *Server) restoreInOrder(ctx context.Context, s *state.State, plans []rec
 	}
 	var all []api.Restored
 	for _, p := range plans {
-		out := n.remarksOn(ctx, p.Instance, began)
+		out := n.fetchRestoreRemarks(ctx, p.Instance, began)
 		out.Service = p.Instance.Service
 		out.Node = s.NodeName(p.Instance.Node)
 		out.Generation = p.Source.Generation
@@ -159,8 +159,8 @@ func (n *Server) beginChange(ctx context.Context, req api.PlanRequest, by string
 	}
 }
 
-// stoppedBy returns the services that some restores stop.
-func stoppedBy(s *state.State, plans []reconcile.RestorePlan) (services []string) {
+// servicesStoppedByRestores returns the services that some restores stop.
+func servicesStoppedByRestores(s *state.State, plans []reconcile.RestorePlan) (services []string) {
 	for _, p := range plans {
 		services = append(services, p.Instance.Service)
 		for _, key := range p.Stops {
@@ -205,22 +205,22 @@ func (n *Server) awaitOutcome(ctx context.Context, services []string, rep api.De
 // remarksRequest asks the node of a service for the SetAside and Omitted of a restore.
 type remarksRequest struct {
 	System, Service string
-	Age             time.Duration // of the restore; clocks differ
+	Age             time.Duration // time since the restore began; relative because clocks differ
 }
 
-// remarksOn returns what only the node of r knows about its restore. That has succeeded, so a failure is only logged.
-func (n *Server) remarksOn(ctx context.Context, r state.Instance, began time.Time) (out api.Restored) {
+// fetchRestoreRemarks asks r's node what its restore set aside or omitted. The restore has succeeded, so a failure is only logged.
+func (n *Server) fetchRestoreRemarks(ctx context.Context, r state.Instance, began time.Time) (out api.Restored) {
 	if r.Node == n.id.ID {
-		return n.ownRemarks(ctx, r, began)
+		return n.localRestoreRemarks(ctx, r, began)
 	}
-	out, err := rpc.Ask(ctx, callRemarks, n.cfg.Peers, r.Node, remarksRequest{System: r.System, Service: r.Service, Age: time.Since(began)})
+	out, err := rpc.Ask(ctx, callRestoreRemarks, n.cfg.Peers, r.Node, remarksRequest{System: r.System, Service: r.Service, Age: time.Since(began)})
 	if err != nil {
 		n.cfg.Log.Warn("cannot ask the node that restored the data whether the restore left anything out", "service", r.Service, "err", err)
 	}
 	return out
 }
 
-func (n *Server) ownRemarks(ctx context.Context, r state.Instance, began time.Time) api.Restored {
+func (n *Server) localRestoreRemarks(ctx context.Context, r state.Instance, began time.Time) api.Restored {
 	return api.Restored{SetAside: n.cfg.Agent.SetAside(ctx, r), Omitted: n.cfg.Agent.Omitted(r, began)}
 }
 
@@ -229,5 +229,5 @@ func (n *Server) handleRemarks(ctx context.Context, req remarksRequest) (api.Res
 	if err != nil {
 		return api.Restored{}, err
 	}
-	return n.ownRemarks(ctx, r, time.Now().Add(-req.Age)), nil
+	return n.localRestoreRemarks(ctx, r, time.Now().Add(-req.Age)), nil
 }

@@ -10,16 +10,16 @@ import (
 	"github.com/isonomia-mesh/isonomia/node/leader"
 )
 
-// takeOver moves the state of a node that is down to another node, on an operator's request.
+// takeOver restarts a service whose node is down on another node, from a snapshot, at an operator's request.
 func (n *Server) takeOver(ctx context.Context, s *state.State, p reconcile.RestorePlan, req api.RestoreRequest) (out api.Restored, err error) {
-	lease, err := n.outwaitLease(ctx, p, req.Force)
+	lease, err := n.awaitLeaseExpiry(ctx, p, req.Force)
 	if err != nil {
 		return out, err
 	}
 	cmd := p.TakeOver(s, lease, req.Generation != 0, time.Now().UTC())
 	if err := n.Propose(ctx, cmd); err == nil {
 		n.cfg.Emit(leader.Event(n.fsm.State(), cmd))
-	} else if !n.goesOnFrom(ctx, p.Instance, p.Source) { // the leader waits for the same lease, and may have been first
+	} else if !n.wasTakenOverFrom(ctx, p.Instance, p.Source) { // the leader waits for the same lease, and may have been first
 		return out, err
 	}
 	out = api.Restored{Service: p.Instance.Service, Generation: p.Source.Generation, Size: p.Source.Size}
@@ -29,8 +29,8 @@ func (n *Server) takeOver(ctx context.Context, s *state.State, p reconcile.Resto
 	return out, nil
 }
 
-// goesOnFrom reports whether the state of r has been taken over from a snapshot since r was composed.
-func (n *Server) goesOnFrom(ctx context.Context, r state.Instance, snap state.Snapshot) bool {
+// wasTakenOverFrom reports whether r's service has continued from this snapshot since r was composed.
+func (n *Server) wasTakenOverFrom(ctx context.Context, r state.Instance, snap state.Snapshot) bool {
 	s, err := n.cfg.Replica.Read(ctx)
 	if err != nil {
 		return false
@@ -40,8 +40,8 @@ func (n *Server) goesOnFrom(ctx context.Context, r state.Instance, snap state.Sn
 	return line != r.Spec.Timeline && again.Timeline == line
 }
 
-// outwaitLease waits until the fenced node's lease is over, as far as the plan waits for it.
-func (n *Server) outwaitLease(ctx context.Context, p reconcile.RestorePlan, force bool) (lease reconcile.LeaseWait, err error) {
+// awaitLeaseExpiry waits until the lease of the node that is down has expired, if the plan requires that.
+func (n *Server) awaitLeaseExpiry(ctx context.Context, p reconcile.RestorePlan, force bool) (lease reconcile.LeaseWait, err error) {
 	for s := n.fsm.State(); err == nil; s, err = n.fsm.Wait(ctx, s.Index+1) {
 		if lease, err = refusalAsAPI(p.Lease(s, force)); err != nil || lease.Term == 0 {
 			break

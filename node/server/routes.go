@@ -182,12 +182,12 @@ func (n *Server) deploymentRoutes() []route.Route {
 		ID: "checkImages", Summary: "Make the node check registries for newer images",
 		Body: route.JSON[api.CheckImagesRequest](), Answer: route.JSON[[]api.ServiceImage](),
 	}, {
-		Pattern: "POST /v1/exec", Right: access.Deploy, Handler: upgrading(n.postExec),
+		Pattern: "POST /v1/exec", Right: access.Deploy, Handler: upgradeHandler(n.postExec),
 		ID: "exec", Summary: "Run a command in a running service",
 		Details: "A frame is a byte for its kind, a length of 4 bytes (big endian), and the data. See node/api/exec.go.",
 		Params:  upgradeHeaders, Body: route.JSON[api.ExecRequest]("service"), Answer: sessionFrames,
 	}, {
-		Pattern: "POST /v1/exec-as", Right: access.Deploy, Handler: upgrading(n.postExec),
+		Pattern: "POST /v1/exec-as", Right: access.Deploy, Handler: upgradeHandler(n.postExec),
 		ID: "execAs", Summary: "Run a command in a service as another user",
 		Details: "The same as `exec`. This route exists because nodes of earlier releases ignore `user` in `exec`.",
 		Params:  upgradeHeaders, Body: route.JSON[api.ExecRequest]("service"), Answer: sessionFrames,
@@ -196,12 +196,12 @@ func (n *Server) deploymentRoutes() []route.Route {
 		ID: "planRun", Summary: "Show where a one-off command would run",
 		Body: route.JSON[api.OneOffRequest]("service"), Answer: route.JSON[api.OneOffPlan](),
 	}, {
-		Pattern: "POST /v1/run", Right: access.Deploy, Handler: upgrading(n.postOneOff),
+		Pattern: "POST /v1/run", Right: access.Deploy, Handler: upgradeHandler(n.postOneOff),
 		ID: "run", Summary: "Run a command in a fresh instance of a service",
 		Details: "The frames have the same format as in `exec`.",
 		Params:  upgradeHeaders, Body: route.JSON[api.OneOffRequest]("service"), Answer: sessionFrames,
 	}, {
-		Pattern: "POST /v1/cp", Right: access.Deploy, Handler: upgrading(n.postCopy),
+		Pattern: "POST /v1/cp", Right: access.Deploy, Handler: upgradeHandler(n.postCopy),
 		ID: "copyFiles", Summary: "Copy files to or from a service",
 		Details: "The frames have the same format as in `exec`, with a tar archive as input or output. The archive is complete only if the exit code is 0.",
 		Params:  upgradeHeaders, Body: route.JSON[api.CopyRequest]("service", "path"), Answer: sessionFrames,
@@ -210,7 +210,7 @@ func (n *Server) deploymentRoutes() []route.Route {
 		ID: "planForward", Summary: "List the ports of a service that can be forwarded",
 		Body: route.JSON[api.ForwardRequest]("service"), Answer: route.JSON[[]api.ForwardPort](),
 	}, {
-		Pattern: "POST /v1/port-forward", Right: access.Deploy, Handler: upgrading(n.postForward),
+		Pattern: "POST /v1/port-forward", Right: access.Deploy, Handler: upgradeHandler(n.postForward),
 		ID: "forward", Summary: "Connect to a port of a service",
 		Details: "The frames have the same format as in `exec`. An empty frame closes that direction of the connection. See node/api/forward.go.",
 		Params:  upgradeHeaders, Body: route.JSON[api.ForwardRequest]("service"), Answer: sessionFrames,

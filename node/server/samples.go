@@ -11,18 +11,18 @@ import (
 )
 
 const (
-	sampleAtOnce = 4 // nodes that one request probes, for each may cost a handshake
-	sampleWithin = time.Second
+	maxNodesProbedPerRequest = 4 // nodes that one request probes, because each probe may cost a handshake
+	latencyProbeTimeout      = time.Second
 )
 
 // addSamples fills in the round trips and clock offsets. Gossip has measured them, unless a node is new or very far away.
 func (n *members) addSamples(ctx context.Context, list []api.Member) {
-	ctx, cancel := context.WithTimeout(ctx, sampleWithin)
+	ctx, cancel := context.WithTimeout(ctx, latencyProbeTimeout)
 	defer cancel()
 	var unknown []string
 	for _, i := range rand.Perm(len(list)) {
 		id := list[i].ID
-		if _, ok := n.mesh.Sample(id); !ok && id != n.id.ID && n.mesh.Status(id) == mesh.StatusAlive && len(unknown) < sampleAtOnce {
+		if _, ok := n.mesh.Sample(id); !ok && id != n.id.ID && n.mesh.Status(id) == mesh.StatusAlive && len(unknown) < maxNodesProbedPerRequest {
 			unknown = append(unknown, id)
 		}
 	}

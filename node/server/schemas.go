@@ -14,15 +14,15 @@ import (
 	"github.com/isonomia-mesh/isonomia/node/api"
 )
 
-// deployedPatience is how long a plan waits for the package that a database has now. Its holders may be lost.
-const deployedPatience = 5 * time.Second
+// deployedPackageTimeout is how long a plan waits for a database's currently deployed package. The nodes that store it may be gone.
+const deployedPackageTimeout = 5 * time.Second
 
 // readSQL reads the packages of the databases in a deploy. It returns their schemas by service, and what will run.
 func (n *deploys) readSQL(ctx context.Context, s *state.State, req api.PlanRequest) (schemas map[string]state.Schema, plans []api.SQLPlan, err error) {
 	if len(req.Packages) == 0 {
 		return nil, nil, nil
 	}
-	if err := checkMemory(req.Files, confine.AvailableMemory); err != nil {
+	if err := checkModelFitsMemory(req.Files, confine.AvailableMemory); err != nil {
 		return nil, nil, err
 	}
 	source := state.Source{Files: req.Files}
@@ -39,7 +39,7 @@ func (n *deploys) readSQL(ctx context.Context, s *state.State, req api.PlanReque
 		if s.Version >= migration.ToolVersion {
 			rules = state.Schema{Layout: migration.ToolLayout, Skipped: db.Schema.Skipped}
 		}
-		f, err := n.forecast(ctx, s, db, rules)
+		f, err := n.forecastMigrations(ctx, s, db, rules)
 		if err != nil {
 			return nil, nil, fmt.Errorf("the package of %s: %w", db.Service, err)
 		}
@@ -69,8 +69,8 @@ func (n *deploys) fetchAll(ctx context.Context, packages map[string]string) erro
 	return nil
 }
 
-// skippedSQL warns of migrations that a new database would get, and an existing one does not.
-func skippedSQL(plans []api.SQLPlan) (warnings []string) {
+// skippedMigrationWarnings warns of migrations that a new database would get, and an existing one does not.
+func skippedMigrationWarnings(plans []api.SQLPlan) (warnings []string) {
 	for _, p := range plans {
 		if i := slices.IndexFunc(p.LeftOut, func(f api.SQLFile) bool { return f.Note == string(migration.TooEarly) }); i >= 0 {
 			warnings = append(warnings, fmt.Sprintf("%s does not get %s: it %s", p.Service, p.LeftOut[i].Path, migration.TooEarly))
@@ -100,21 +100,21 @@ func (n *deploys) rollbackSQL(ctx context.Context, s *state.State, u change) (pl
 	if diags.HasErrors() {
 		return nil
 	}
-	ctx, cancel := context.WithTimeout(ctx, deployedPatience)
+	ctx, cancel := context.WithTimeout(ctx, deployedPackageTimeout)
 	defer cancel()
 	for _, db := range plan.Databases(s, u.plan.System, model, target.Packages) {
 		restored := slices.ContainsFunc(u.plan.Returns, func(r state.Return) bool { return r.Service == db.Service && !r.Stays })
 		if restored || slices.Contains(target.Excluded, db.Service) {
 			continue
 		}
-		if f, err := n.forecast(ctx, s, db, target.Schemas[db.Service]); err == nil && len(f.Run) > 0 {
+		if f, err := n.forecastMigrations(ctx, s, db, target.Schemas[db.Service]); err == nil && len(f.Run) > 0 {
 			plans = appendSQL(plans, db.Service, f)
 		}
 	}
 	return plans
 }
 
-func (n *deploys) forecast(ctx context.Context, s *state.State, db plan.Database, rules state.Schema) (f migration.Forecast, err error) {
+func (n *deploys) forecastMigrations(ctx context.Context, s *state.State, db plan.Database, rules state.Schema) (f migration.Forecast, err error) {
 	pkg := migration.Package{Dialect: migration.Dialect(db.Type)}
 	if pkg.Files, err = n.content.Files(ctx, db.Package); err != nil {
 		return f, err
@@ -139,7 +139,7 @@ func (n *deploys) forecast(ctx context.Context, s *state.State, db plan.Database
 
 // deployedSQL returns the package that a database has now; nil if there is none to be had.
 func (n *deploys) deployedSQL(ctx context.Context, db plan.Database) *migration.Deployed {
-	fetching, cancel := context.WithTimeout(ctx, deployedPatience)
+	fetching, cancel := context.WithTimeout(ctx, deployedPackageTimeout)
 	defer cancel()
 	if !db.Known || db.Deployed != "" && n.content.Fetch(fetching, db.Deployed) != nil {
 		return nil

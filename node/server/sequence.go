@@ -19,19 +19,19 @@ import (
 // A sequence is a list of ordinary requests that outlives its client. Each step goes through the API as the caller's own
 // request would, so it needs the same right, and is audited.
 
-// stepRetry is the pause before a step that has waited for the cluster is tried again.
-const stepRetry = time.Second
+// stepRetryDelay is the pause before a step that has waited for the cluster is tried again.
+const stepRetryDelay = time.Second
 
 // precondition reports whether a step may begin, or why it never will.
 type precondition func(*state.State) (bool, *api.Error)
 
 // stepRoutes has the routes of steps. The function, if any, makes the next step's precondition from the route's answer.
 var stepRoutes = map[api.StepRoute]func(answer []byte) precondition{
-	api.StepDeploy: hasSettled, api.StepDrain: isEmpty,
+	api.StepDeploy: deploySettledPrecondition, api.StepDrain: nodeDrainedPrecondition,
 	api.StepGC: nil, api.StepLeave: nil, api.StepPromote: nil, api.StepRemove: nil, api.StepRestore: nil, api.StepSnapshot: nil, api.StepUpgradeKeeper: nil,
 }
 
-func hasSettled(answer []byte) precondition {
+func deploySettledPrecondition(answer []byte) precondition {
 	var reply api.DeployReply
 	_ = json.Unmarshal(answer, &reply) // this node has encoded it
 	return func(s *state.State) (bool, *api.Error) {
@@ -43,7 +43,7 @@ func hasSettled(answer []byte) precondition {
 	}
 }
 
-func isEmpty(answer []byte) precondition {
+func nodeDrainedPrecondition(answer []byte) precondition {
 	var drained api.Node
 	_ = json.Unmarshal(answer, &drained) // this node has encoded it
 	return func(s *state.State) (bool, *api.Error) {
@@ -51,7 +51,7 @@ func isEmpty(answer []byte) precondition {
 		if node.Removed || !node.Draining && !node.Left {
 			return false, &api.Error{Code: api.CodeAborted, Message: fmt.Sprintf("node %s is no longer being drained", drained.Name)}
 		}
-		hasUnused := len(s.UnusedOn(node.ID)) > 0 // only the step itself moves those data
+		hasUnused := len(s.UnusedOn(node.ID)) > 0 // only the next step itself moves the data of unused services
 		return node.Left || !node.Down && (hasUnused || plan.MayLeave(ParseModel, s, node.ID) == ""), nil
 	}
 }
@@ -120,7 +120,7 @@ func (n *Server) whenReady(ctx context.Context, ready precondition, perform func
 		if result, final := n.tryStep(ctx, ready, perform); final {
 			return result
 		}
-		wait.For(ctx, stepRetry)
+		wait.For(ctx, stepRetryDelay)
 	}
 	return api.StepResult{Failure: asError(ctx.Err())}
 }
@@ -151,7 +151,7 @@ func performStep(handler http.Handler, r *http.Request, step api.Step) api.StepR
 		return api.StepResult{Answer: answer.Bytes()}
 	}
 	failure := &api.Error{Code: api.CodeFailed, Message: http.StatusText(answer.status)}
-	_ = json.Unmarshal(answer.Bytes(), failure) // else the status says it
+	_ = json.Unmarshal(answer.Bytes(), failure) // otherwise the HTTP status is the message
 	return api.StepResult{Failure: failure}
 }
 

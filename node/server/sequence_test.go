@@ -9,7 +9,7 @@ import (
 
 func TestDataAreDeletedOnlyAfterASettledUndeploy(t *testing.T) {
 	t.Parallel()
-	ready := hasSettled(mustJSON(api.DeployReply{System: "shop", Intent: 2}))
+	ready := deploySettledPrecondition(mustJSON(api.DeployReply{System: "shop", Intent: 2}))
 	for outcome, want := range map[state.Outcome]struct{ now, never bool }{
 		state.Running: {}, state.Settled: {now: true}, state.Aborted: {never: true}, state.RolledBack: {never: true}, state.Superseded: {never: true},
 	} {
@@ -26,7 +26,7 @@ func TestUndoneDrainCancelsTheLeave(t *testing.T) {
 	for _, draining := range []bool{true, false} {
 		s := &state.State{}
 		s.Nodes = s.Nodes.Set("a", state.Node{ID: "a", Draining: draining}).Set("b", state.Node{ID: "b"})
-		if now, never := isEmpty(mustJSON(api.Node{ID: "a"}))(s); now != draining || (never == nil) != draining {
+		if now, never := nodeDrainedPrecondition(mustJSON(api.Node{ID: "a"}))(s); now != draining || (never == nil) != draining {
 			t.Errorf("draining %t: %t, %v", draining, now, never)
 		}
 	}

@@ -91,7 +91,7 @@ type Config struct {
 // Server answers the API, for people and for other nodes.
 type Server struct {
 	cfg     Config
-	known   *knowledge
+	known   *localKnowledge
 	wanted  *wantedCache
 	costs   costCache
 	members *members
@@ -108,7 +108,7 @@ type Server struct {
 	present rpc.Cluster // skips the nodes that are gone
 
 	meter     *usage.Meter
-	pressures heardPressures
+	pressures pressureReports
 	endpoints endpointCache
 	recoverer *recovery.Recoverer
 	poll      healthPoll
@@ -126,21 +126,21 @@ type Server struct {
 // New returns a Server that answers nothing before Serve.
 func New(cfg Config) *Server {
 	id, fsm := cfg.Identity, cfg.Replica.Node
-	known := &knowledge{fsm: fsm, journal: cfg.Journal, recall: cfg.Known}
+	known := &localKnowledge{fsm: fsm, journal: cfg.Journal, recall: cfg.Known}
 	nodes := newCluster(cfg, known)
-	n := &Server{cfg: cfg, nodes: nodes, id: id, fsm: fsm, known: known, wanted: &wantedCache{bySystem: map[string]wantedAt{}},
+	n := &Server{cfg: cfg, nodes: nodes, id: id, fsm: fsm, known: known, wanted: &wantedCache{bySystem: map[string]wantedCacheEntry{}},
 		members: &members{id: id, mesh: cfg.Mesh, fsm: fsm, known: known, disk: cfg.Replica.Disk, faultOf: cfg.FaultOf},
 		deploys: &deploys{dir: cfg.Dir, id: id, fsm: fsm, mesh: cfg.Mesh, nodes: nodes, content: cfg.Content, vault: cfg.Vault, emit: cfg.Emit, hasFiles: cfg.Agent.HasFiles, checkNewPath: cfg.Agent.CheckNewPath, snapshotCosts: cfg.Agent.HandleForecast},
 		streams: &streams{dir: cfg.Dir, name: cfg.Name, log: cfg.Log, id: id, mesh: cfg.Mesh, known: known, peers: cfg.Peers, events: cfg.Events, audit: cfg.Audit}}
-	n.present = nodes.Skipping(n.whyGone)
+	n.present = nodes.Skipping(n.skipReasonIfUnresponsive)
 	n.recoverer = newRecoverer(cfg)
-	n.meter, n.endpoints.bySystem = n.newMeter(), map[string]endpointsOf{}
+	n.meter, n.endpoints.bySystem = n.newMeter(), map[string]cachedEndpoints{}
 	n.alerts = n.newAlerter()
 	n.door = vaultDoor{fsm, nodes, cfg.Vault, n.Propose}
 	n.drills = drill.New(drill.Config{Node: id.ID, Replica: fsm, Peers: cfg.Peers, Store: cfg.Store, ManagersKeys: cfg.Upkeep.ManagersKeys,
 		Run: cfg.Agent.Drill, MemoryUse: n.memoryUse, Emit: cfg.Emit, Log: cfg.Log})
 	n.backups = n.newBackups()
-	n.visitors, n.deploys.takenPorts = n.newVisitors(), n.takenPorts
+	n.visitors, n.deploys.takenPorts = n.newReachabilityWatch(), n.takenPortWarnings
 	n.certificates, n.steering = n.newCertificates(), n.newSteering()
 	n.deploys.probeNodes = n.probeNodes
 	return n
@@ -162,7 +162,7 @@ func (n *Server) Loops() []func(context.Context) error {
 	asLeader := func(lead func(ctx context.Context, term uint64)) func(context.Context) error {
 		return func(ctx context.Context) error { n.fsm.Lead(ctx, lead); return nil }
 	}
-	return []func(context.Context) error{n.meter.Run, n.followVoters, n.alerts.Run, n.certificates.Run, n.visitors.Report, n.steering.Hold,
+	return []func(context.Context) error{n.meter.Run, n.pollVoterPressure, n.alerts.Run, n.certificates.Run, n.visitors.Report, n.steering.Hold,
 		asLeader(n.steering.LeadRecords), asLeader(n.steering.LeadAddresses), asLeader(n.visitors.LeadKnocks), asLeader(n.visitors.LeadVisits),
 		asLeader(n.certificates.Lead), asLeader(n.visitors.Lead), asLeader(n.drills.Lead), asLeader(n.backups.Lead)}
 }

@@ -22,8 +22,8 @@ import (
 // sessionCall passes on the body of a request as the client sent it.
 type sessionCall = rpc.Call[[]byte, rpc.Stream]
 
-// upgrading adapts a handler that returns an error only before it has answered.
-func upgrading[Q any](serve func(w http.ResponseWriter, r *http.Request, req Q, body []byte) error) http.HandlerFunc {
+// upgradeHandler adapts a session handler to HTTP. The handler may return an error only before it has upgraded the connection.
+func upgradeHandler[Q any](serve func(w http.ResponseWriter, r *http.Request, req Q, body []byte) error) http.HandlerFunc {
 	return func(w http.ResponseWriter, r *http.Request) {
 		body, err := io.ReadAll(http.MaxBytesReader(w, r.Body, api.MaxRequest))
 		var req Q
@@ -56,10 +56,10 @@ func (n *Server) mayBeRoot(r *http.Request, inst state.Instance) bool {
 	return n.cfg.AllowRoot && (!n.isLimited(r) || rights.Of(inst.Spec).Root)
 }
 
-// passOn leads a session to the node of an instance, unless it comes from a node already.
-func (n *Server) passOn(w http.ResponseWriter, r *http.Request, call sessionCall, inst state.Instance, body []byte) error {
+// forwardSession forwards a session to the instance's node. A session that another node has forwarded is refused, to avoid loops.
+func (n *Server) forwardSession(w http.ResponseWriter, r *http.Request, call sessionCall, inst state.Instance, body []byte) error {
 	if access.Node(r.Context()) != "" {
-		return n.noProcess(inst)
+		return n.notRunningError(inst)
 	}
 	nodes := n.nodes
 	if knowsSessionLinks := n.fsm.State().Nodes.At(inst.Node).StateMax >= state.ComparisonVersion; knowsSessionLinks {
@@ -69,24 +69,24 @@ func (n *Server) passOn(w http.ResponseWriter, r *http.Request, call sessionCall
 	return rpc.Proxy(call, w, r, nodes, inst.Node, body, caller)
 }
 
-func (n *Server) noProcess(inst state.Instance) error {
+func (n *Server) notRunningError(inst state.Instance) error {
 	return &api.Error{Code: api.CodeConflict, Where: inst.Service, Message: fmt.Sprintf("%s is not running on %s at the moment", inst.Service, n.cfg.Name), Hint: "See isonomia status."}
 }
 
-func interrupted(inst state.Instance) error {
+func interruptedError(inst state.Instance) error {
 	return &api.Error{Code: api.CodeConflict, Where: inst.Service, Message: fmt.Sprintf("interrupted: %s was stopped, replaced or moved", inst.Service), Hint: "See isonomia status, and try again."}
 }
 
-// tellSession emits an event at the beginning of a session. The audit log hears of it at its end.
-func (n *Server) tellSession(r *http.Request, inst state.Instance, user, what string) {
+// emitSessionEvent emits an event when a session begins. The audit log records the session when it ends.
+func (n *Server) emitSessionEvent(r *http.Request, inst state.Instance, user, what string) {
 	if user != "" {
 		what += fmt.Sprintf(" as %.80s", user)
 	}
 	n.cfg.Emit(api.Event{Kind: "exec", System: inst.System, Service: inst.Service, Message: what + ", by " + access.Asker(r.Context(), r.Header.Get(askerHeader))})
 }
 
-// while returns a context that ends when something about an instance no longer holds.
-func (n *Server) while(ctx context.Context, inst state.Instance, holds func(*state.State) bool) (_ context.Context, done func()) {
+// contextWhile returns a context that is cancelled as soon as holds is false for the current State.
+func (n *Server) contextWhile(ctx context.Context, inst state.Instance, holds func(*state.State) bool) (_ context.Context, done func()) {
 	ctx, cancel := context.WithCancelCause(ctx)
 	changed, stop := n.fsm.Watch()
 	go func() {
@@ -98,26 +98,26 @@ func (n *Server) while(ctx context.Context, inst state.Instance, holds func(*sta
 				return
 			}
 		}
-		cancel(interrupted(inst))
+		cancel(interruptedError(inst))
 	}()
 	return ctx, func() { cancel(nil) }
 }
 
-// upgraded is the connection of a request, after the answer 101.
-type upgraded struct {
+// upgradedConn is the connection of a request, after the answer 101.
+type upgradedConn struct {
 	io.Reader
 	io.WriteCloser
 }
 
-func upgrade(w http.ResponseWriter, r *http.Request) (upgraded, error) {
+func upgrade(w http.ResponseWriter, r *http.Request) (upgradedConn, error) {
 	conn, buffered, err := http.NewResponseController(w).Hijack()
 	if err != nil {
-		return upgraded{}, err
+		return upgradedConn{}, err
 	}
 	_ = conn.SetDeadline(time.Time{})
-	// If the caller has gone, the first read tells.
+	// If the caller has disconnected, the first read reports it.
 	_, _ = io.WriteString(conn, "HTTP/1.1 101 Switching Protocols\r\nConnection: Upgrade\r\nUpgrade: "+r.Header.Get("Upgrade")+"\r\n\r\n")
-	return upgraded{buffered, conn}, nil
+	return upgradedConn{buffered, conn}, nil
 }
 
 // execLinger bounds the wait for the caller to close an ended session. If this node closed first, input that is still on its way would

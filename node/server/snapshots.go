@@ -53,7 +53,7 @@ func (n *Server) getSnapshots(r *http.Request) (any, error) {
 	out := []api.Snapshot{}
 	for _, snap := range s.Snapshots.Prefix(system + "/") {
 		if (service == "" || snap.Service == service || snap.Service+"/"+snap.Container == service) && !plan.Superseded(s, snap) {
-			out = append(out, n.listed(s, snap))
+			out = append(out, n.describeListedSnapshot(s, snap))
 		}
 	}
 	slices.SortStableFunc(out, func(a, b api.Snapshot) int {
@@ -67,7 +67,7 @@ func (n *Server) getSnapshots(r *http.Request) (any, error) {
 		}
 		return cmp.Or(cmp.Compare(a.Service, b.Service), cmp.Compare(a.Container, b.Container), cmp.Compare(b.Generation, a.Generation))
 	})
-	return append(out, n.listedUnderOtherNames(s, system, service)...), nil
+	return append(out, n.snapshotsUnderFormerNames(s, system, service)...), nil
 }
 
 // refusalAsAPI passes on the results of a decision, with a reconcile.Refusal as the API's error.

@@ -63,7 +63,7 @@ func (n *Server) adoptRecords(ctx context.Context, req api.AdoptRequest) (api.Ad
 
 func steeringFaults(s *state.State, system string, in state.Ingress) (faults []string) {
 	for _, p := range health.SteeringProblems(s, system, in) {
-		if p.Hint != "isonomia ingress" { // the reader is there already
+		if p.Hint != "isonomia ingress" { // the user is already running that command
 			p.Message += ". Next: " + p.Hint
 		}
 		if system != api.DefaultSystem {

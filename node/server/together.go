@@ -16,15 +16,16 @@ import (
 	"github.com/isonomia-mesh/isonomia/node/internal/api/rpc"
 )
 
-// Snapshots and restores of several stores of an application. A plan says which stores can go together, and the request names those.
+// This file snapshots and restores several volumes and databases of an application together. A plan says which can go together, and the request names
+// them.
 
-func (n *Server) handleCut(ctx context.Context, q rpc.CutRequest) (map[string]rpc.CutAnswer, error) {
+func (n *Server) handleSnapshotGroupRequest(ctx context.Context, q rpc.CutRequest) (map[string]rpc.CutAnswer, error) {
 	q.Lead = access.Node(ctx)
 	return n.cfg.Agent.HandleCut(ctx, q)
 }
 
-// cutMates returns those of some stores that this node can have cut with r.
-func (n *Server) cutMates(s *state.State, r state.Instance, asked *api.Stores) (mates api.Stores) {
+// snapshotGroupMembers returns those of the requested volumes and databases that this node can snapshot in one group with r.
+func (n *Server) snapshotGroupMembers(s *state.State, r state.Instance, asked *api.Stores) (mates api.Stores) {
 	if !s.Nodes.At(n.id.ID).Server {
 		return nil
 	}
@@ -36,8 +37,8 @@ func (n *Server) cutMates(s *state.State, r state.Instance, asked *api.Stores) (
 	return mates
 }
 
-// checkTogether refuses a request that names more stores than can go with its service.
-func checkTogether(service string, asked, can *api.Stores) error {
+// checkCanGroup refuses a request that names more stores than can go with its service.
+func checkCanGroup(service string, asked, can *api.Stores) error {
 	apart := slices.DeleteFunc(asked.Services(), func(name string) bool { return name == service || slices.Contains(can.Services(), name) })
 	if len(apart) == 0 {
 		return nil
@@ -47,7 +48,7 @@ func checkTogether(service string, asked, can *api.Stores) error {
 }
 
 func (n *Server) snapshotTogether(ctx context.Context, s *state.State, r state.Instance, req api.SnapshotRequest) (api.SnapshotTaken, error) {
-	if err := checkTogether(r.Service, req.With, new(n.cutMates(s, r, req.With))); err != nil {
+	if err := checkCanGroup(r.Service, req.With, new(n.snapshotGroupMembers(s, r, req.With))); err != nil {
 		return api.SnapshotTaken{}, err
 	}
 	all, err := n.cfg.Agent.TakeTogether(ctx, s, plan.AskedCut(s, r, req.With.Services(), time.Now()), req.Why)
@@ -66,8 +67,8 @@ func (n *Server) snapshotTogether(ctx context.Context, s *state.State, r state.I
 	return out, nil
 }
 
-// atOneMoment returns a restore with only the stores that can go with its service, and with the numbers of their cut.
-func atOneMoment(s *state.State, req api.RestoreRequest) (api.RestoreRequest, error) {
+// resolveSnapshotGroup reduces a restore to the services that can be restored together, and selects their snapshots from one snapshot group.
+func resolveSnapshotGroup(s *state.State, req api.RestoreRequest) (api.RestoreRequest, error) {
 	if req.With == nil {
 		return req, nil
 	}
@@ -97,18 +98,18 @@ func (n *Server) restoreTogether(r *http.Request, asked api.RestoreRequest) (out
 	if err != nil {
 		return out, err
 	}
-	req, err := atOneMoment(s, asked)
+	req, err := resolveSnapshotGroup(s, asked)
 	if err != nil {
 		return out, err
 	}
-	if err := checkTogether(req.Service, asked.With, req.With); err != nil {
+	if err := checkCanGroup(req.Service, asked.With, req.With); err != nil {
 		return out, err
 	}
 	var plans []reconcile.RestorePlan
 	for _, store := range append(api.Stores{{Service: req.Service, Generation: req.Generation}}, *req.With...) {
 		one := api.RestoreRequest{System: req.System, Service: store.Service, Generation: store.Generation}
 		n.awaitStart(r.Context(), one)
-		if one, err = n.withOwnSnapshot(r, one); err != nil {
+		if one, err = n.copySnapshotFromFormerName(r, one); err != nil {
 			return out, err
 		}
 		if s, err = n.cfg.Replica.Read(r.Context()); err != nil {
@@ -123,11 +124,11 @@ func (n *Server) restoreTogether(r *http.Request, asked api.RestoreRequest) (out
 	return n.restoreInOrder(r.Context(), s, plans, req.By)
 }
 
-// addMates names the stores that go back with source, or warns of those that do not.
-func (p *actionPlan) addMates(s *state.State, source state.Snapshot, mates *api.Stores) error {
+// addGroupMembers adds the services that are restored together with source, and warns if the snapshots are from different times.
+func (p *actionPlan) addGroupMembers(s *state.State, source state.Snapshot, mates *api.Stores) error {
 	sources := []state.Snapshot{source}
 	for _, store := range mates.All() {
-		then, one, _ := inPresentTerms(s, api.RestoreRequest{System: source.System, Service: store.Service, Generation: store.Generation})
+		then, one, _ := resolveFormerName(s, api.RestoreRequest{System: source.System, Service: store.Service, Generation: store.Generation})
 		mate, err := decideRestore(then, one)
 		if err != nil {
 			return err

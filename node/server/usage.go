@@ -20,8 +20,8 @@ import (
 )
 
 const (
-	reportPatience = 20 * time.Second // a node may read a whole week
-	defaultPeriods = 60
+	usageReportTimeout = 20 * time.Second // a node may read a whole week
+	defaultPeriods     = 60
 )
 
 func (n *Server) newMeter() *usage.Meter {

@@ -14,7 +14,7 @@ import (
 	"github.com/isonomia-mesh/isonomia/node/internal/net/visitors"
 )
 
-func (n *Server) newVisitors() *visitors.Watch {
+func (n *Server) newReachabilityWatch() *visitors.Watch {
 	return visitors.New(visitors.Config{Node: n.id.ID, Log: n.cfg.Log, Changes: n.cfg.Replica.Watch, State: n.fsm.State, Propose: n.Propose, LookUp: certificates.LookUp,
 		HTTPPort: func() int { port, _ := n.cfg.Network.IngressPorts(); return port },
 		Obstacles: func(ctx context.Context) ([]state.Obstacle, bool) {
@@ -29,18 +29,18 @@ func (n *Server) newVisitors() *visitors.Watch {
 			return found
 		},
 		Knock: func(ctx context.Context, nodes []string, addresses []netip.AddrPort) map[string][]netip.AddrPort {
-			reached, _ := rpc.OnEach(ctx, callKnock, n.present, nodes, addresses, visitors.Knock).Split() // a silent node is no witness
+			reached, _ := rpc.OnEach(ctx, callProbePorts, n.present, nodes, addresses, visitors.Knock).Split() // a node that does not answer counts as having reached nothing
 			return reached
 		}})
 }
 
-func (n *Server) ownVisits(context.Context, struct{}) (serving.Visits, error) {
+func (n *Server) localIngressReachability(context.Context, struct{}) (serving.Visits, error) {
 	return n.visitors.Visits(), nil
 }
 
-func (n *Server) askVisits(ctx context.Context, leader string) (visits serving.Visits) {
+func (n *Server) askIngressReachability(ctx context.Context, leader string) (visits serving.Visits) {
 	if leader != "" {
-		visits, _ = rpc.On(ctx, callVisits, n.present, leader, struct{}{}, n.ownVisits) // without an answer they are in doubt
+		visits, _ = rpc.On(ctx, callIngressReachability, n.present, leader, struct{}{}, n.localIngressReachability) // without an answer, the ingress's reachability is unknown
 	}
 	return visits
 }
@@ -56,8 +56,8 @@ func (n *Server) ownTakenPorts(ctx context.Context, tls bool) ([]string, error) 
 	return n.cfg.Network.TakenPorts(ctx, n.known.State(), tls), nil
 }
 
-// takenPorts warns of the nodes on which other programs have the ports that a plan's ingresses need.
-func (n *Server) takenPorts(ctx context.Context, s *state.State, p plan.Plan) (warnings []string) {
+// takenPortWarnings warns of the nodes on which other programs have the ports that a plan's ingresses need.
+func (n *Server) takenPortWarnings(ctx context.Context, s *state.State, p plan.Plan) (warnings []string) {
 	needsTLS := map[string]bool{} // by the id of each serving node
 	for _, id := range presentNodes(s) {
 		for _, in := range p.Ingresses {
@@ -68,7 +68,7 @@ func (n *Server) takenPorts(ctx context.Context, s *state.State, p plan.Plan) (w
 	}
 	for _, tls := range []bool{false, true} {
 		nodes := slices.DeleteFunc(state.SortedKeys(needsTLS), func(id string) bool { return needsTLS[id] != tls })
-		found, _ := rpc.OnEach(ctx, callTakenPorts, n.present, nodes, tls, n.ownTakenPorts).Split() // the end of the deploy tells of the others
+		found, _ := rpc.OnEach(ctx, callTakenPorts, n.present, nodes, tls, n.ownTakenPorts).Split() // nodes that do not answer are reported at the end of the deploy
 		for id, ports := range found {
 			for _, taken := range ports[:min(len(ports), 2)] {
 				warnings = append(warnings, fmt.Sprintf("on %s, %.300s: clients reach that program instead of the ingress. Stop the program, or run the ingress on other nodes", s.NodeName(id), taken))

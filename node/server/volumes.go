@@ -20,7 +20,7 @@ import (
 	"github.com/isonomia-mesh/isonomia/node/internal/api/rpc"
 )
 
-// checkPlan refuses a plan for what composing cannot know: who asks, and what the nodes have on their disks.
+// checkPlan runs the checks that composing cannot do: of the caller's rights, and of what the nodes have on their disks.
 func (n *deploys) checkPlan(ctx context.Context, s *state.State, req api.PlanRequest, u *change) error {
 	p := &u.plan
 	if kind := cmp.Or(req.Kind, state.KindDeploy); kind == state.KindDeploy || kind == state.KindRollback {
@@ -50,7 +50,7 @@ func (n *deploys) checkVolumes(ctx context.Context, s *state.State, req api.Plan
 			continue
 		}
 		if c.New.Replicates && !c.Old.Replicates {
-			was, now = forReplicas(was, now)
+			was, now = volumesToCompareForReplicas(was, now)
 		}
 		change := volumes.Change{System: p.System, Service: c.New.Service, Old: was, New: now, Mounted: mounted, Others: []state.Bind{},
 			OldCovers: volumes.Covers(c.Old.Spec.Launch), NewCovers: volumes.Covers(c.New.Spec.Launch)}
@@ -104,7 +104,7 @@ func (n *deploys) recheckVolumes(ctx context.Context, req api.DeployRequest, sch
 }
 
 func (n *deploys) volumesOf(ctx context.Context, spec state.Spec) ([]state.Bind, error) {
-	ctx, cancel := context.WithTimeout(ctx, deployedPatience+n.fsm.Slack())
+	ctx, cancel := context.WithTimeout(ctx, deployedPackageTimeout+n.fsm.Slack())
 	defer cancel()
 	files, err := n.content.Files(ctx, spec.Package)
 	if err != nil {
@@ -129,7 +129,7 @@ func (n *deploys) askOrphans(ctx context.Context, s *state.State, node string, c
 		return n.orphansHere(c)
 	}
 	if holder, ok := s.Nodes.Get(node); ok && !holder.Down {
-		ctx, cancel := context.WithTimeout(ctx, queryTimeout(n.fsm, deployedPatience))
+		ctx, cancel := context.WithTimeout(ctx, queryTimeout(n.fsm, deployedPackageTimeout))
 		defer cancel()
 		if found, err := rpc.Ask(ctx, callOrphans, n.nodes.Peers, node, c); err == nil {
 			return found
@@ -161,8 +161,8 @@ func (n *deploys) answerOrphans(_ context.Context, c volumes.Change) ([]volumes.
 	return n.orphansHere(c), nil
 }
 
-// forReplicas returns the volumes to compare if an image gets replicas. Only a shared one is converted, and scripts for a new
+// volumesToCompareForReplicas returns the volumes to compare if an image gets replicas. Only a shared one is converted, and scripts for a new
 // database are no data.
-func forReplicas(was, now []state.Bind) (_, _ []state.Bind) {
+func volumesToCompareForReplicas(was, now []state.Bind) (_, _ []state.Bind) {
 	return slices.DeleteFunc(was, func(b state.Bind) bool { return database.HasInitScripts(b.At) }), slices.DeleteFunc(now, func(b state.Bind) bool { return b.Shared == "" })
 }

@@ -54,7 +54,7 @@ func (n *Server) postWhatIf(r *http.Request) (any, error) {
 	return plans, nil
 }
 
-// whatIf returns a plan for each visible system. then is s with the nodes in question.
+// whatIf returns a plan for each visible system. then is s with the requested nodes marked as down or drained.
 func whatIf(s, then *state.State, quorum *api.Quorum, memory plan.MemoryUse, visible func(system string) bool) ([]api.Plan, error) {
 	lost := quorum != nil && quorum.Lost
 	if !lost {
@@ -66,7 +66,7 @@ func whatIf(s, then *state.State, quorum *api.Quorum, memory plan.MemoryUse, vis
 		if !ok || !visible(name) {
 			continue
 		}
-		p, err := outlook(then, in, lost, memory)
+		p, err := predictPlan(then, in, lost, memory)
 		if err != nil {
 			return nil, err
 		}
@@ -75,7 +75,7 @@ func whatIf(s, then *state.State, quorum *api.Quorum, memory plan.MemoryUse, vis
 		memory = memory.After(p)
 		plans = append(plans, apiForecast(then, p, lost))
 	}
-	if lost && len(plans) == 0 { // the answer is a list of plans, so the news needs one
+	if lost && len(plans) == 0 { // the response is a list of plans, so reporting the lost quorum needs one
 		plans = append(plans, api.Plan{System: api.DefaultSystem, Empty: true, Changes: []api.Change{}})
 	}
 	for i := range plans {
@@ -87,16 +87,16 @@ func whatIf(s, then *state.State, quorum *api.Quorum, memory plan.MemoryUse, vis
 	return plans, nil
 }
 
-func forecast(then *state.State, in state.Intent, quorumLost bool) (api.Plan, error) {
-	p, err := outlook(then, in, quorumLost, nil)
+func predictAPIPlan(then *state.State, in state.Intent, quorumLost bool) (api.Plan, error) {
+	p, err := predictPlan(then, in, quorumLost, nil)
 	if err != nil {
 		return api.Plan{}, err
 	}
 	return apiForecast(then, p, quorumLost), nil
 }
 
-// outlook returns what becomes of the instances of an intent.
-func outlook(then *state.State, in state.Intent, quorumLost bool, memory plan.MemoryUse) (plan.Plan, error) {
+// predictPlan returns what becomes of the instances of an intent.
+func predictPlan(then *state.State, in state.Intent, quorumLost bool, memory plan.MemoryUse) (plan.Plan, error) {
 	if quorumLost {
 		return health.WithoutQuorum(then, in.System), nil
 	}

@@ -19,7 +19,7 @@ type Target struct {
 	Given *process.Environment
 	Shell runner.Command
 
-	User      string // in place of the service's own
+	User      string // overrides the service's own user
 	MayBeRoot bool   // the node allows that, and the caller may deploy all systems
 
 	Env     []string // as in api.ExecRequest
@@ -28,7 +28,7 @@ type Target struct {
 
 // Exec runs a command, or the shell if there is none.
 func (t Target) Exec(ctx context.Context, b process.Beside, command []string) (int, error) {
-	b, err := t.enter(b)
+	b, err := t.applyUserAndEnv(b)
 	if err != nil {
 		return 0, err
 	}
@@ -58,14 +58,14 @@ func (t Target) checkOptions() error {
 
 // Copy sends or receives files.
 func (t Target) Copy(ctx context.Context, b process.Beside, c process.Copy) (int, error) {
-	b, err := t.enter(b)
+	b, err := t.applyUserAndEnv(b)
 	if err != nil {
 		return 0, err
 	}
 	return b.Copy(ctx, t.PID, t.Shell, c)
 }
 
-func (t Target) enter(b process.Beside) (_ process.Beside, err error) {
+func (t Target) applyUserAndEnv(b process.Beside) (_ process.Beside, err error) {
 	if b.Env, b.Given = t.Shell.Env, t.Given; t.User == "" {
 		return b, nil
 	}

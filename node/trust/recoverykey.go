@@ -16,10 +16,10 @@ import (
 // Anybody can encrypt to the public half of a recovery key, so backups are signed too. The signing key is derived from the
 // recovery key: the one line that a person keeps both opens a backup and proves who wrote it.
 
-// signerPurpose is part of the format of remotes.
+// signerPurpose is the HKDF label of the backup signing key. It is part of the stored backup format, so it must not change.
 const signerPurpose = "isonomia signer of backups"
 
-// RecoveryKey is the key that a person keeps.
+// RecoveryKey is the private key that a user stores outside the cluster. It decrypts and authenticates backups.
 type RecoveryKey struct {
 	Identity  age.Identity
 	Recipient string

@@ -19,7 +19,7 @@ func Addresses(s *state.State) []api.Address {
 	return all
 }
 
-// FloatingAddresses returns those that an ingress asks for. One that is not allowed has no node.
+// FloatingAddresses returns the floating IP addresses that an ingress requests. An address that its system may not use has no node.
 func FloatingAddresses(s *state.State, system string, in state.Ingress) (all []api.Address) {
 	for _, ip := range in.Floating {
 		out := api.Address{Address: ip, Floating: true}

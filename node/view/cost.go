@@ -14,7 +14,7 @@ import (
 	"github.com/isonomia-mesh/isonomia/node/api"
 )
 
-var downtimes = map[plan.Downtime]struct{ name, text string }{
+var downtimeTexts = map[plan.Downtime]struct{ name, text string }{
 	plan.NoDowntime:      {"none", ""},
 	plan.UntilSpare:      {"spare", "for seconds"},
 	plan.UntilPromotion:  {"promotion", "for about"},
@@ -24,23 +24,23 @@ var downtimes = map[plan.Downtime]struct{ name, text string }{
 	plan.UntilReturn:     {"return", "until the node is back"},
 }
 
-var losses = map[plan.DataLoss]string{plan.LosesNothing: "none", plan.LosesWrites: "writes", plan.LosesAll: "all"}
+var dataLossNames = map[plan.DataLoss]string{plan.LosesNothing: "none", plan.LosesWrites: "writes", plan.LosesAll: "all"}
 
-// FailureCost puts a cost into words, and its remedy into the language of the intent's source. dead are the ids of the nodes
-// that were asked about; without any, the cost is that of any one node.
+// FailureCost describes the downtime and data loss of a node failure, with a remedy in the syntax of the deployed source (Compose or HCL). dead are
+// the ids of the nodes that the user asked about; without any, it is the cost of any one node.
 func FailureCost(s *state.State, in state.Intent, cost plan.Cost, dead ...string) *api.FailureCost {
-	out := &api.FailureCost{Nodes: []string{}, Downtime: downtimes[plan.NoDowntime].name, Loss: losses[plan.LosesNothing]}
+	out := &api.FailureCost{Nodes: []string{}, Downtime: downtimeTexts[plan.NoDowntime].name, Loss: dataLossNames[plan.LosesNothing]}
 	ids := slices.Clone(dead)
 	for _, f := range slices.Concat(cost.Down, cost.Lost) {
 		ids = append(ids, f.Node)
 	}
-	for _, id := range distinct(ids) {
+	for _, id := range sortedUnique(ids) {
 		out.Nodes = append(out.Nodes, s.NodeName(id))
 	}
 	slices.Sort(out.Nodes)
 	premise := "If a node dies"
 	if len(dead) > 0 || len(out.Nodes) == 1 {
-		premise = "If " + subject(out.Nodes, "dies", "die")
+		premise = "If " + namesWithVerb(out.Nodes, "dies", "die")
 	} else if len(out.Nodes) > 1 {
 		premise += ", at worst"
 	}
@@ -68,9 +68,9 @@ func addDowntime(out *api.FailureCost, down []plan.Fate) string {
 		}
 	}
 	worst := down[0]
-	out.Down = distinct(out.Down)
-	out.Downtime = downtimes[worst.Downtime].name
-	text := subject(out.Down, "is", "are") + " down " + downtimes[worst.Downtime].text
+	out.Down = sortedUnique(out.Down)
+	out.Downtime = downtimeTexts[worst.Downtime].name
+	text := namesWithVerb(out.Down, "is", "are") + " down " + downtimeTexts[worst.Downtime].text
 	if worst.Downtime != plan.UntilPromotion && worst.Downtime != plan.UntilTakeOver {
 		return text
 	}
@@ -90,10 +90,10 @@ func addLoss(out *api.FailureCost, lost []plan.Fate) string {
 		out.Lost = append(out.Lost, cmp.Or(f.Path, f.Service))
 	}
 	worst := lost[0]
-	out.Lost = distinct(out.Lost)
-	out.Loss = losses[worst.Loss]
+	out.Lost = sortedUnique(out.Lost)
+	out.Loss = dataLossNames[worst.Loss]
 	if worst.Loss == plan.LosesAll {
-		return "the only copy of " + few(out.Lost) + " is lost with its disk"
+		return "the only copy of " + joinNamesBriefly(out.Lost) + " is lost with its disk"
 	}
 	out.Copy = string(state.CopySnapshot)
 	source := "last snapshot copied to another node"
@@ -109,7 +109,7 @@ func addLoss(out *api.FailureCost, lost []plan.Fate) string {
 	} else if worst.Age < time.Minute {
 		age = "under 1m old"
 	}
-	return fmt.Sprintf("%s the writes since the %s (%s)", subject(out.Lost, "loses", "lose"), source, age)
+	return fmt.Sprintf("%s the writes since the %s (%s)", namesWithVerb(out.Lost, "loses", "lose"), source, age)
 }
 
 func describeRemedy(r plan.Remedy, isCompose bool) (message, paste string) {
@@ -119,7 +119,7 @@ func describeRemedy(r plan.Remedy, isCompose bool) (message, paste string) {
 		}
 		return hcl
 	}
-	services := few(r.Services)
+	services := joinNamesBriefly(r.Services)
 	switch r.Kind {
 	case plan.RemedyRemote:
 		return "Add a backup:", "isonomia backup remote add NAME URL"
@@ -134,7 +134,7 @@ func describeRemedy(r plan.Remedy, isCompose bool) (message, paste string) {
 	case plan.RemedyPlace:
 		return "No other node can run " + services + "; see why:", "isonomia plan --explain=" + r.Services[0]
 	case plan.RemedySnapshot:
-		if len(r.Services) > fewNames {
+		if len(r.Services) > maxListedNames {
 			return "To copy now:", "isonomia snapshot"
 		}
 		return "To copy now:", "isonomia snapshot " + strings.Join(r.Services, " ")
@@ -162,41 +162,41 @@ func describeRemedy(r plan.Remedy, isCompose bool) (message, paste string) {
 	return whereToPaste(r, isCompose), fmt.Sprintf("x-isonomia: {copies: %d, backups: {%s}}", r.Count, strings.Join(settings, ", "))
 }
 
-// whereToPaste introduces a remedy that changes the policy of stores.
+// whereToPaste returns the sentence that says where a remedy's settings go in the user's file.
 func whereToPaste(r plan.Remedy, isCompose bool) string {
 	switch {
 	case !isCompose:
-		return "To reduce this risk, set in the state block of " + few(r.Services) + ":"
+		return "To reduce this risk, set in the state block of " + joinNamesBriefly(r.Services) + ":"
 	case r.Replaces:
-		return "To reduce this risk, replace the current settings for " + few(r.Services) + " with:"
+		return "To reduce this risk, replace the current settings for " + joinNamesBriefly(r.Services) + " with:"
 	case len(r.Writers) > 0:
-		return "To reduce this risk, set in " + few(r.Writers) + ":"
+		return "To reduce this risk, set in " + joinNamesBriefly(r.Writers) + ":"
 	}
 	return "To reduce this risk, set at the top of the Compose file:"
 }
 
-func distinct(names []string) []string {
+func sortedUnique(names []string) []string {
 	slices.Sort(names)
 	return slices.Compact(names)
 }
 
-// fewNames is how many names a sentence takes in a row.
-const fewNames = 3
+// maxListedNames is the most names that a sentence lists before it says "and N more".
+const maxListedNames = 3
 
-func few(names []string) string {
+func joinNamesBriefly(names []string) string {
 	switch n := len(names); {
-	case n > fewNames:
-		return fmt.Sprintf("%s and %d more", strings.Join(names[:fewNames-1], ", "), n-fewNames+1)
+	case n > maxListedNames:
+		return fmt.Sprintf("%s and %d more", strings.Join(names[:maxListedNames-1], ", "), n-maxListedNames+1)
 	case n > 1:
 		return strings.Join(names[:n-1], ", ") + " and " + names[n-1]
 	}
 	return strings.Join(names, "")
 }
 
-// subject returns names with the verb that agrees with them.
-func subject(names []string, singular, plural string) string {
+// namesWithVerb returns names with the verb that agrees with them.
+func namesWithVerb(names []string, singular, plural string) string {
 	if len(names) == 1 {
 		return names[0] + " " + singular
 	}
-	return few(names) + " " + plural
+	return joinNamesBriefly(names) + " " + plural
 }

@@ -46,7 +46,7 @@ func IngressPaths(s *state.State, system string, in state.Ingress) []api.Ingress
 			total += b.Weight
 		}
 		for _, b := range p.Backends {
-			out.Backends = append(out.Backends, api.IngressBackend{Service: b.Service, Port: b.Port, Share: float64(b.Weight) / float64(total), Upstreams: answering(s, system, b.Service),
+			out.Backends = append(out.Backends, api.IngressBackend{Service: b.Service, Port: b.Port, Share: float64(b.Weight) / float64(total), Upstreams: answeringNodes(s, system, b.Service),
 				ContainerPort: Labels(s, system).ContainerPort(b.Port)})
 		}
 		paths = append(paths, out)
@@ -55,7 +55,7 @@ func IngressPaths(s *state.State, system string, in state.Ingress) []api.Ingress
 	return paths
 }
 
-func answering(s *state.State, system, service string) []string {
+func answeringNodes(s *state.State, system, service string) []string {
 	nodes := []string{}
 	for _, r := range s.ServiceInstances(system, service) {
 		if r.Answers() || r.Serves() && r.Halted == "" {
@@ -82,7 +82,7 @@ func ReportedFault(s *state.State, sys state.System, in state.Ingress, node stri
 		return why
 	}
 	for _, host := range in.Hosts {
-		// Of its ports the node itself has newer word.
+		// Port obstacles are skipped, because the node's own answer about its ports is newer.
 		o, hindered := serving.HostOf(sys, in, host).Obstacle(s.Entrances.At(node).Obstacles)
 		if hindered && o.Kind != state.ObstacleHTTPPort && o.Kind != state.ObstacleHTTPSPort {
 			return "it " + serving.Describe(o)

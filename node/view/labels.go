@@ -6,8 +6,8 @@ import (
 	"github.com/isonomia-mesh/isonomia/model/state"
 )
 
-// Labels returns the words of a system's Compose file. Earlier deployments count too, because the data and the snapshots of a
-// volume outlive it. planned are sources that are not deployed yet.
+// Labels returns the names that a system's Compose file uses for its services and volumes. Earlier deployments count too, because a volume's data and
+// snapshots outlive it. planned are sources that are not deployed yet.
 func Labels(s *state.State, system string, planned ...state.Source) label.Set {
 	var labels label.Set
 	for number := s.Systems.At(system).Intent; ; number-- {

@@ -80,7 +80,7 @@ func LeftBehind(s *state.State, port state.Reservation) (all []plan.FormerPort) 
 	return all
 }
 
-func alsoOn(s *state.State, r state.Instance) (nodes map[string][]string) {
+func formerPortNodes(s *state.State, r state.Instance) (nodes map[string][]string) {
 	if r.Obsolete || r.Halted != "" {
 		return nil
 	}
@@ -95,7 +95,7 @@ func alsoOn(s *state.State, r state.Instance) (nodes map[string][]string) {
 	return nodes
 }
 
-// publishedPorts prefers an address that an admin has stated to a private one.
+// publishedPorts returns the HOST:PORTs at which an instance is published. It prefers a public address that an admin has added to a private one.
 func publishedPorts(s *state.State, r state.InstanceSpec) (places []string) {
 	for _, name := range state.SortedKeys(r.Spec.Ports) {
 		number := r.Spec.Ports[name]
@@ -115,7 +115,7 @@ func publishedPorts(s *state.State, r state.InstanceSpec) (places []string) {
 	return places
 }
 
-func publishedAs(r state.InstanceSpec) (endpoints map[string][]string) {
+func publishedEndpoints(r state.InstanceSpec) (endpoints map[string][]string) {
 	for name := range r.Spec.Ports {
 		if publication := r.Publication(name); publication != "" {
 			if endpoints == nil {

@@ -18,16 +18,16 @@ import (
 func Problems(s *state.State, problems []health.Problem) []api.Problem {
 	out := make([]api.Problem, len(problems))
 	for i, p := range problems {
-		out[i] = problem(s, p)
+		out[i] = describeProblem(s, p)
 	}
 	return out
 }
 
-func problem(s *state.State, p health.Problem) api.Problem {
+func describeProblem(s *state.State, p health.Problem) api.Problem {
 	out := api.Problem{Code: string(p.Code), Severity: string(p.Severity), System: p.System, Service: p.Service, Node: p.Node, Since: p.Since,
 		Message: Hinted(s, p.System, p.Message), Hint: Hinted(s, cmp.Or(p.System, p.HintSystem), p.Hint)}
 	if p.Cause != nil {
-		out.Cause = new(problem(s, *p.Cause))
+		out.Cause = new(describeProblem(s, *p.Cause))
 	}
 	return out
 }
@@ -40,8 +40,8 @@ func AddRemedies(status *api.Status, s *state.State, remedies []health.Remedy) {
 	}
 }
 
-// AddOutage corrects the verdicts of a status. Its instances alone cannot tell a repair that waits from a deployment, and
-// say nothing of a service that has no node.
+// AddOutage corrects a status's conditions with an outage. The instances alone cannot distinguish a blocked repair from a deployment, and omit
+// services that have no node.
 func AddOutage(status *api.Status, o health.Outage) {
 	const named = 3
 	for i, service := range status.Services {
@@ -66,7 +66,7 @@ func AddOutage(status *api.Status, o health.Outage) {
 	status.Summary = label.Set{Compose: status.Compose, Services: status.Labels}.In(status.Summary)
 }
 
-// Hinted puts a text about a system into plain words and those of its Compose file, and adds --system to its commands.
+// Hinted rewrites a message for the user: in plain wording, with the names from the system's Compose file, and with --system added to its commands.
 func Hinted(s *state.State, system, text string) string {
 	if text == "" {
 		return ""

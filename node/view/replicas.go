@@ -13,7 +13,7 @@ import (
 	"github.com/isonomia-mesh/isonomia/node/api"
 )
 
-// Lags returns what the primaries say of their replicas, by custody key.
+// Lags returns the replication lag that each primary reports for its replicas, by custody key.
 func Lags(s *state.State, seen map[string]agent.Observation) map[string]health.Lags {
 	all := map[string]health.Lags{}
 	for key, o := range seen {
@@ -31,12 +31,12 @@ func isPrimary(s *state.State, r state.Instance) bool {
 	return r.Replicates && s.Replication.At(r.CustodyKey()).Primary == r.Node && (r.Phase.Alive() || r.Phase == state.Lost)
 }
 
-// replicas returns those of a system, by service and node.
-func replicas(s *state.State, system string, seen map[string]agent.Observation) (out []api.Replica) {
+// systemReplicas returns the replicas of a system, sorted by service and node.
+func systemReplicas(s *state.State, system string, seen map[string]agent.Observation) (out []api.Replica) {
 	for component, all := range s.Replication.Prefix(system + "/") {
 		lags := Lags(s, seen)[component]
 		for _, x := range all.Replicas {
-			out = append(out, replica(s, component, x, lags, observedMirror(s, component, seen)))
+			out = append(out, describeReplica(s, component, x, lags, observedMirror(s, component, seen)))
 		}
 	}
 	slices.SortFunc(out, func(a, b api.Replica) int {
@@ -56,7 +56,7 @@ func observedMirror(s *state.State, component string, seen map[string]agent.Obse
 	return nil
 }
 
-func replica(s *state.State, component string, x state.Replica, lags health.Lags, mirror *health.Mirror) api.Replica {
+func describeReplica(s *state.State, component string, x state.Replica, lags health.Lags, mirror *health.Mirror) api.Replica {
 	out := api.Replica{Node: s.NodeName(x.Node), Status: string(x.Status), Port: x.Port, Reason: health.ReplicaTrouble(s, x, lags), Condition: api.ConditionDeploying}
 	out.System, out.Service, _ = state.SplitCustodyKey(component)
 	out.Mirror = state.IsMirror(component)
@@ -89,7 +89,7 @@ func replica(s *state.State, component string, x state.Replica, lags health.Lags
 	return out
 }
 
-// waitsForPrimary returns what becomes of a lost instance whose data are in a server that replicates; "" if no replica matters.
+// waitsForPrimary explains what will happen to a lost instance whose data is in a replicated server. It returns "" if no replica is involved.
 func waitsForPrimary(s *state.State, r state.Instance) string {
 	switch all := s.Replication.At(r.CustodyKey()); {
 	case r.Carrier != "":

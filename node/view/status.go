@@ -9,7 +9,7 @@ import (
 	"github.com/isonomia-mesh/isonomia/node/api"
 )
 
-// Status joins the instances of a system with what their nodes observe, and adds the verdicts.
+// Status combines a system's instances with what their nodes observe, and computes their conditions.
 func Status(s *state.State, system string, seen map[string]agent.Observation) api.Status {
 	sys, instances := s.Systems.At(system), Listed(s, system)
 	in, _ := s.Intent(system, sys.Intent)
@@ -31,7 +31,7 @@ func Status(s *state.State, system string, seen map[string]agent.Observation) ap
 	slices.SortFunc(out.Instances, func(a, b api.Instance) int {
 		return cmp.Or(cmp.Compare(a.Service, b.Service), cmp.Compare(a.Node, b.Node), api.CompareIndexes(a.Index, b.Index), cmp.Compare(a.Generation, b.Generation))
 	})
-	out.Replicas = replicas(s, system, seen)
+	out.Replicas = systemReplicas(s, system, seen)
 	out = out.Assessed()
 	out.Summary = labels.In(out.Summary)
 	return out

@@ -40,12 +40,9 @@ func Timeline(s *state.State, wanted func(system, service string) bool) []api.Ti
 	}
 	for name, remote := range s.Remotes.All() {
 		all = append(all, backupEntries(remote)...)
-		prefix := state.OffsiteKey(name, "")
-		for key, have := range s.Offsite.Prefix(prefix) {
-			if have.ID == plan.OwedCopy {
-				continue
-			}
-			component := strings.TrimPrefix(key, prefix)
+		copies := plan.OffsiteCopies(s, name)
+		for _, component := range state.SortedKeys(copies) {
+			have := copies[component]
 			snap, _ := s.SnapshotByID(component, have.ID)
 			add(component, api.TimelineEntry{At: have.Uploaded, Kind: api.TimelineOffsite, Result: okUnless(snap.Bad()), Generation: have.Generation, Remote: name,
 				Size: snap.Size, Message: fmt.Sprintf("snapshot %d was copied to remote %s", have.Generation, name) + badNote(&snap)})

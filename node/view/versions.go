@@ -11,24 +11,24 @@ import (
 	"github.com/isonomia-mesh/isonomia/node/api"
 )
 
-// shortID is how many digits of an id people compare.
-const shortID = 12
+// shortIDLength is how many digits of a package id are shown.
+const shortIDLength = 12
 
-// AddVersions says which deployment a system runs, and what each of its instances does. It parses models only for images.
+// AddVersions adds to a status the current deployment and each instance's version. It parses models only if there are images.
 func AddVersions(status *api.Status, parse config.Parser, s *state.State) {
-	status.Deployed = deployed(s, status.System)
-	var images map[packageOf]string
+	status.Deployed = currentDeployment(s, status.System)
+	var images map[servicePackage]string
 	for i, in := range status.Instances {
 		spec := s.Instances.At(in.Row).Spec
 		if spec.Launch.Image && images == nil {
 			images = imageNames(parse, s, status.System)
 		}
-		status.Instances[i].Version = version(spec, images[packageOf{in.Service, spec.Package}])
+		status.Instances[i].Version = versionLabel(spec, images[servicePackage{in.Service, spec.Package}])
 	}
 }
 
-// deployed returns the newest settled intent. An automatic rollback stands for the one that it has brought back.
-func deployed(s *state.State, system string) *api.Deployed {
+// currentDeployment returns the newest successful deployment. For an automatic rollback, it returns the deployment that was restored.
+func currentDeployment(s *state.State, system string) *api.Deployed {
 	in, kept := s.Intent(system, s.Systems.At(system).Settled)
 	for kept && in.Kind == state.KindAuto {
 		in, kept = s.Intent(system, in.Target)
@@ -39,9 +39,9 @@ func deployed(s *state.State, system string) *api.Deployed {
 	return &api.Deployed{Kind: in.Kind, At: in.At, By: in.By, Why: in.Why}
 }
 
-// version tells the contents of a package apart too, because a tag such as latest does not.
-func version(spec state.Spec, image string) string {
-	id := fmt.Sprintf("%.*s", shortID, spec.Package)
+// versionLabel returns an instance's version for display. It includes the package id, because a tag such as latest does not identify the content.
+func versionLabel(spec state.Spec, image string) string {
+	id := fmt.Sprintf("%.*s", shortIDLength, spec.Package)
 	switch major := types.PostgreSQLVersion.In(spec.Settings); {
 	case spec.Type == types.PostgreSQLServer && major != "":
 		return types.ProductPostgreSQL + " " + major
@@ -51,17 +51,17 @@ func version(spec state.Spec, image string) string {
 	return id
 }
 
-type packageOf struct{ service, tree string }
+type servicePackage struct{ service, tree string }
 
 // imageNames returns the names of the images from registries that the newest and the settled model have.
-func imageNames(parse config.Parser, s *state.State, system string) map[packageOf]string {
-	names, sys := map[packageOf]string{}, s.Systems.At(system)
+func imageNames(parse config.Parser, s *state.State, system string) map[servicePackage]string {
+	names, sys := map[servicePackage]string{}, s.Systems.At(system)
 	for _, number := range []uint64{sys.Settled, sys.Intent} {
 		in, _ := s.Intent(system, number)
 		for key, version := range plan.ImagesOf(parse, s, in) {
 			service, _ := config.SplitPackageKey(key)
 			name, _, _ := strings.Cut(version.Name, "@") // a digest would fill the line
-			names[packageOf{service, in.Packages[key]}] = name
+			names[servicePackage{service, in.Packages[key]}] = name
 		}
 	}
 	return names

@@ -50,9 +50,9 @@ func Instance(s *state.State, r state.Instance, seen map[string]agent.Observatio
 	if i.Ports == nil {
 		i.Ports = map[string]int{}
 	}
-	i.AlsoOn = alsoOn(s, r)
+	i.AlsoOn = formerPortNodes(s, r)
 	i.NoDeadline = plan.RunsWhileUnready(s, &r)
-	i.PublishedAs = publishedAs(r.InstanceSpec)
+	i.PublishedAs = publishedEndpoints(r.InstanceSpec)
 	i.Replicated = r.Managed && len(s.Replication.At(r.DataKey()).Nodes(state.Sync)) > 0
 	i.Strict = r.Replicates && s.PolicyOf(r.CustodyKey()).Strict
 	_, i.Carrier, _ = state.SplitCustodyKey(r.Carrier)

@@ -20,15 +20,15 @@ import (
 	"github.com/isonomia-mesh/isonomia/internal/image/volumes"
 )
 
-const asidePrefix = "cut-off-"
+const setAsideDirPrefix = "cut-off-"
 
-// Volume is the directory Own in a service's state, or without Own the state of a shared volume.
+// Volume is the subdirectory Own of a service's data directory or, if Own is empty, a shared volume.
 type Volume struct {
 	In  volumes.StateDir
 	Own string
 }
 
-// Note says that no program has been ready on a volume yet.
+// Note is the marker file of a volume on which no program has become ready yet.
 type Note struct {
 	Starts []string `json:"starts,omitempty"` // the keeper's ids of the programs that may have written
 	// Package has the first files of a shared volume. They belong to Owner until a program takes them over.
@@ -44,21 +44,21 @@ func Noted(in volumes.StateDir) (all []Volume, err error) {
 			all = append(all, Volume{in, own})
 		}
 	}
-	return all, unlessMissing(err)
+	return all, ignoreNotExist(err)
 }
 
-// SetAside returns the directories with what first starts have left.
+// SetAside returns the directories that keep the files of interrupted first starts.
 func SetAside(in volumes.StateDir) (dirs []string) {
-	entries, _ := os.ReadDir(in.Notes()) // mostly there is none
+	entries, _ := os.ReadDir(in.Notes()) // usually the directory does not exist
 	for _, e := range entries {
-		if e.IsDir() && strings.HasPrefix(e.Name(), asidePrefix) {
+		if e.IsDir() && strings.HasPrefix(e.Name(), setAsideDirPrefix) {
 			dirs = append(dirs, filepath.Join(in.Notes(), e.Name()))
 		}
 	}
 	return dirs
 }
 
-func unlessMissing(err error) error {
+func ignoreNotExist(err error) error {
 	if errors.Is(err, fs.ErrNotExist) {
 		return nil
 	}
@@ -70,7 +70,7 @@ func (v Volume) Dir() string {
 	if v.Own != "" {
 		return filepath.Join(string(v.In), v.Own)
 	}
-	dir, _, _ := statedir.Place(v.In).Find() // Check tells what is wrong
+	dir, _, _ := statedir.Place(v.In).Find() // Check reports the error
 	return cmp.Or(dir, statedir.Place(v.In).Live())
 }
 
@@ -86,7 +86,7 @@ func (v Volume) Check() (err error) {
 func (v Volume) Note() (*Note, error) {
 	raw, err := os.ReadFile(v.In.Note(v.Own))
 	if err != nil {
-		return nil, unlessMissing(err)
+		return nil, ignoreNotExist(err)
 	}
 	n := new(Note)
 	if err := json.Unmarshal(raw, n); err != nil {
@@ -108,12 +108,12 @@ func (v Volume) Write(n Note) error {
 // Forget removes the note durably.
 func (v Volume) Forget() error {
 	if err := os.Remove(v.In.Note(v.Own)); err != nil {
-		return unlessMissing(err)
+		return ignoreNotExist(err)
 	}
 	if err := durable.SyncDir(v.In.Notes()); err != nil {
 		return err
 	}
-	_ = os.Remove(v.In.Notes()) // if it is empty
+	_ = os.Remove(v.In.Notes()) // succeeds only if the directory is empty
 	return nil
 }
 
@@ -121,7 +121,7 @@ func (v Volume) Forget() error {
 func (v Volume) Complete() error {
 	err := statedir.SyncTree(v.Dir())
 	if errors.Is(err, fs.ErrNotExist) { // the program has removed a file meanwhile
-		err = unlessMissing(statedir.SyncFileSystem(v.Dir()))
+		err = ignoreNotExist(statedir.SyncFileSystem(v.Dir()))
 	}
 	if err != nil {
 		return err
@@ -140,7 +140,7 @@ func (v Volume) Reset(n Note) error {
 	if err := v.Check(); err != nil {
 		return err
 	}
-	dir := v.Dir() // it stays, because readers may have mounted it
+	dir := v.Dir() // the directory itself stays, because readers may have mounted it
 	entries, err := os.ReadDir(dir)
 	if err != nil {
 		return err
@@ -164,7 +164,7 @@ func (v Volume) moveAside(dir string, names []string) (err error) {
 	for _, name := range names {
 		if volumes.HasFiles(dir, name) {
 			if aside == "" {
-				aside, err = os.MkdirTemp(v.In.Notes(), asidePrefix+time.Now().UTC().Format("20060102T150405Z-"))
+				aside, err = os.MkdirTemp(v.In.Notes(), setAsideDirPrefix+time.Now().UTC().Format("20060102T150405Z-"))
 			}
 			if err == nil {
 				err = statedir.Take(filepath.Join(dir, name), filepath.Join(aside, name))
@@ -177,7 +177,7 @@ func (v Volume) moveAside(dir string, names []string) (err error) {
 			return fmt.Errorf("move aside the files that an unfinished first start of the service left in %s: %w", dir, err)
 		}
 	}
-	return unlessMissing(durable.SyncDir(dir))
+	return ignoreNotExist(durable.SyncDir(dir))
 }
 
 // Fill gives the empty directory of a shared volume its first files and its owner.

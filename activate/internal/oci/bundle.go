@@ -15,8 +15,8 @@ import (
 	"github.com/isonomia-mesh/isonomia/internal/linux/ownthread"
 )
 
-// bundles is in memory: a configuration has the environment, with secrets.
-const bundles = "/run/isonomia-containers"
+// bundlesDir is on a tmpfs, because a container's configuration contains its environment, including secrets.
+const bundlesDir = "/run/isonomia-containers"
 
 // Names in a Bundle.
 const (
@@ -30,17 +30,17 @@ const (
 	pidFile     = "pid"
 	consoleFile = "console"
 
-	containerID = "container" // each is alone in its stateDir
+	containerID = "container" // can be constant, because each container has its own stateDir
 )
 
-// Bundle is the directory with what the runtime knows of one start. It is named after the start's cgroup v2.
+// Bundle is the OCI bundle directory of one start of a container. It is named after the start's cgroup v2.
 type Bundle struct{ Cgroup string }
 
-// bundlesOf returns the directory with the bundles of the keeper that has this root of control groups.
-func bundlesOf(root string) string { return filepath.Join(bundles, filepath.Base(root)) }
+// keeperBundlesDir returns the directory with the bundles of the keeper that has this root of control groups.
+func keeperBundlesDir(root string) string { return filepath.Join(bundlesDir, filepath.Base(root)) }
 
 func (b Bundle) path(name string) string {
-	return filepath.Join(bundlesOf(filepath.Dir(b.Cgroup)), filepath.Base(b.Cgroup), name)
+	return filepath.Join(keeperBundlesDir(filepath.Dir(b.Cgroup)), filepath.Base(b.Cgroup), name)
 }
 
 // BundleOf returns the bundle of the container in which a process runs.
@@ -55,7 +55,7 @@ func BundleOf(pid int) (b Bundle, ok bool) {
 // Remove removes the bundle. The runtime has nothing else to clean up.
 func (b Bundle) Remove() error { return os.RemoveAll(b.path("")) }
 
-// Make writes the bundle, and returns the mount namespace for the runtime. version1 has the start's control groups of that version.
+// Make writes the bundle, and returns the mount namespace in which the runtime must run. version1 has the start's cgroup v1 directories.
 func (b Bundle) Make(c Config, root confine.Root, owners confine.Owners, version1 map[string]string) (view *os.File, err error) {
 	if err := b.makeDirectory(c.Runtime); err != nil {
 		return nil, err
@@ -71,9 +71,9 @@ func (b Bundle) Make(c Config, root confine.Root, owners confine.Owners, version
 	if c.Options.HostNetwork { // only the owner of a network namespace may mount sysfs
 		root.Binds = append(root.Binds, confine.Bind{From: "/sys", At: "/sys", ReadOnly: true})
 	}
-	mounts := []specs.Mount{special("cgroup2", cgroupMount, "ro")} // programs size themselves by their limits
+	mounts := []specs.Mount{kernelFSMount("cgroup2", cgroupMount, "ro")} // programs read their cgroup limits to size their caches and threads
 	for controller, dir := range version1 {
-		mounts[0] = special("tmpfs", cgroupMount, "mode=755", "size=4k")
+		mounts[0] = kernelFSMount("tmpfs", cgroupMount, "mode=755", "size=4k")
 		root.Binds = append(root.Binds, confine.Bind{From: dir, At: filepath.Join(cgroupMount, controller), ReadOnly: true})
 	}
 	var staged confine.Staged
@@ -133,8 +133,8 @@ func (b Bundle) MakeEmpty() error {
 	if err := os.MkdirAll(b.path(stageDir), 0o711); err != nil {
 		return err
 	}
-	// The runtime passes through as the container's root, whatever the umask was of whoever made them.
-	for dir := b.path(stageDir); dir != filepath.Dir(bundles); dir = filepath.Dir(dir) {
+	// The runtime traverses these directories as the container's root user, so set their mode regardless of the umask.
+	for dir := b.path(stageDir); dir != filepath.Dir(bundlesDir); dir = filepath.Dir(dir) {
 		if err := os.Chmod(dir, 0o711); err != nil {
 			return err
 		}
@@ -157,7 +157,7 @@ func (b Bundle) writeConfig(c Config, root string, mounts []specs.Mount) error {
 	if err := resolveLinks(spec); err != nil {
 		return err
 	}
-	spec.Process.OOMScoreAdj = new(max(confine.Score(), c.Score)) // the agent's may be lower, so that it outlives services
+	spec.Process.OOMScoreAdj = new(max(confine.Score(), c.Score)) // the agent's score may be lower, so that it outlives services
 	text, err := json.Marshal(spec)
 	if err != nil {
 		return err

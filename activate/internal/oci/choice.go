@@ -13,14 +13,14 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// ErrUndecided says that a trial has shown neither that containers run nor that they do not.
+// ErrUndecided means that the test could not show whether this machine can run containers.
 var ErrUndecided = errors.New("the test of whether this node can run containers could not be finished")
 
-// ErrRuntimeFails says that all was ready for a runtime, so that another one may do better. It follows the runtime's path.
+// ErrRuntimeFails means that the runtime itself failed, so another runtime may work. In messages it follows the runtime's path.
 var ErrRuntimeFails = errors.New("fails")
 
-// shortages are the errors of a machine that is busy or sick, and pass with that.
-var shortages = []error{os.ErrDeadlineExceeded, unix.ENOSPC, unix.EDQUOT, unix.EIO, unix.EROFS, unix.ENOMEM, unix.EAGAIN, unix.EMFILE, unix.ENFILE}
+// transientErrors come from a machine that is overloaded or faulty, and say nothing about the runtime.
+var transientErrors = []error{os.ErrDeadlineExceeded, unix.ENOSPC, unix.EDQUOT, unix.EIO, unix.EROFS, unix.ENOMEM, unix.EAGAIN, unix.EMFILE, unix.ENFILE}
 
 // reportsShortage reports whether a runtime has run out of room or memory. It tells that only in words.
 func reportsShortage(err error) bool {
@@ -28,43 +28,43 @@ func reportsShortage(err error) bool {
 	return strings.Contains(said, unix.ENOSPC.Error()) || strings.Contains(said, unix.ENOMEM.Error())
 }
 
-// retryAfter is how long a Choice without a runtime holds. One with a runtime holds until the installed programs change.
-const retryAfter = 30 * time.Second
+// failedChoiceTTL is how long a Choice without a runtime is cached. A successful one is cached until the installed runtimes change.
+const failedChoiceTTL = 30 * time.Second
 
 // Choice is the result of trying the installed runtimes in turn.
 type Choice struct {
-	Runtime string // the path of the first that has run a container, or ""
-	Err     error  // why those before it have not
+	Runtime string // path of the first runtime that has run a test container, or ""
+	Err     error  // why the runtimes before it failed
 }
 
-// chooser runs one trial at a time, and remembers the last.
-type chooser struct {
+// runtimeChooser runs one trial at a time, and remembers the last.
+type runtimeChooser struct {
 	try func(runtime, dir string) error
 
 	mu   sync.Mutex
-	last *trial
+	last *runtimeTrial
 }
 
-type trial struct {
+type runtimeTrial struct {
 	programs string // see identify
 	done     chan struct{}
-	choice   Choice // set before done is closed, as ended
+	choice   Choice // choice and ended are set before done is closed
 	ended    time.Time
 }
 
-var machine = chooser{try: try}
+var defaultChooser = runtimeChooser{try: testRuntime}
 
-// Choose finds a runtime that works. A trial has its files in dir, and goes on for the next caller when ctx ends.
+// Choose finds a runtime that works, by running a test container in dir. If ctx ends, the test continues for the next caller.
 func Choose(ctx context.Context, dir string) Choice {
 	runtimes, err := Installed()
 	if err != nil {
 		return Choice{Err: err}
 	}
-	return machine.choose(ctx, runtimes, dir)
+	return defaultChooser.choose(ctx, runtimes, dir)
 }
 
-func (c *chooser) choose(ctx context.Context, runtimes []string, dir string) Choice {
-	programs := identify(runtimes)
+func (c *runtimeChooser) choose(ctx context.Context, runtimes []string, dir string) Choice {
+	programs := fingerprintPrograms(runtimes)
 	for {
 		t := c.current(runtimes, programs, dir)
 		select {
@@ -79,13 +79,13 @@ func (c *chooser) choose(ctx context.Context, runtimes []string, dir string) Cho
 }
 
 // current returns the trial that runs or still holds, or else begins one.
-func (c *chooser) current(runtimes []string, programs, dir string) *trial {
+func (c *runtimeChooser) current(runtimes []string, programs, dir string) *runtimeTrial {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	if c.last != nil && !c.last.isOutdated(programs) {
 		return c.last
 	}
-	t := &trial{programs: programs, done: make(chan struct{})}
+	t := &runtimeTrial{programs: programs, done: make(chan struct{})}
 	c.last = t
 	go func() {
 		defer close(t.done)
@@ -95,24 +95,24 @@ func (c *chooser) current(runtimes []string, programs, dir string) *trial {
 	return t
 }
 
-func (t *trial) isOutdated(programs string) bool {
+func (t *runtimeTrial) isOutdated(programs string) bool {
 	select {
 	case <-t.done:
-		retryDue := t.choice.Runtime == "" && time.Since(t.ended) >= retryAfter
+		retryDue := t.choice.Runtime == "" && time.Since(t.ended) >= failedChoiceTTL
 		return retryDue || t.programs != programs
 	default:
 		return false
 	}
 }
 
-func (c *chooser) tryEach(runtimes []string, dir string) (choice Choice) {
+func (c *runtimeChooser) tryEach(runtimes []string, dir string) (choice Choice) {
 	for _, runtime := range runtimes {
 		err := c.try(runtime, dir)
 		if err == nil {
 			choice.Runtime = runtime
 			break
 		}
-		isShortage := slices.ContainsFunc(shortages, func(shortage error) bool { return errors.Is(err, shortage) }) || reportsShortage(err)
+		isShortage := slices.ContainsFunc(transientErrors, func(shortage error) bool { return errors.Is(err, shortage) }) || reportsShortage(err)
 		if isShortage && !errors.Is(err, ErrUndecided) {
 			err = fmt.Errorf("%w: %w", ErrUndecided, err)
 		}
@@ -127,12 +127,12 @@ func (c *chooser) tryEach(runtimes []string, dir string) (choice Choice) {
 	return choice
 }
 
-// identify returns a text that changes when one of the programs does.
-func identify(programs []string) string {
+// fingerprintPrograms returns a text that changes when one of the programs does.
+func fingerprintPrograms(programs []string) string {
 	var text []byte
 	for _, path := range programs {
 		var st unix.Stat_t
-		_ = unix.Stat(path, &st) // one that has just gone differs too
+		_ = unix.Stat(path, &st) // a program that has just been removed also changes the text
 		text = fmt.Appendln(text, path, st.Dev, st.Ino, st.Size, st.Ctim)
 	}
 	return string(text)

@@ -20,7 +20,7 @@ func TestChoice(t *testing.T) {
 		crun := filepath.Join(t.TempDir(), "crun")
 		faults := map[string]error{}
 		trials := 0
-		c := chooser{try: func(runtime, _ string) error {
+		c := runtimeChooser{try: func(runtime, _ string) error {
 			time.Sleep(time.Second)
 			trials++
 			return faults[runtime]
@@ -52,7 +52,7 @@ func TestChoice(t *testing.T) {
 		expect("the disk is full", "", 2, ErrUndecided)
 		faults[crun] = nil
 		expect("at once", "", 0, ErrUndecided)
-		time.Sleep(retryAfter)
+		time.Sleep(failedChoiceTTL)
 		expect("later", crun, 2, ErrRuntimeFails)
 		install(runc, unix.EINVAL)
 		expect("the machine is at fault", "", 1, unix.EINVAL)

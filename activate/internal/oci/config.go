@@ -18,7 +18,7 @@ import (
 
 // Config describes one start of a container.
 type Config struct {
-	Runtime    string // one of Installed; else the first of those
+	Runtime    string // a path from Installed; otherwise the first installed runtime is used
 	Options    state.Container
 	Hostname   string
 	Argv, Env  []string
@@ -27,7 +27,7 @@ type Config struct {
 	Score      int // the least oom_score_adj
 	UIDs, GIDs Mapping
 	Groups     []uint32
-	// User runs the program, if the mappings are those of another container. Otherwise their main ids do.
+	// User runs the program if the id mappings belong to another container. If it is nil, the mappings' main ids are used.
 	User    *confine.User
 	Devices []Device
 	// UserNamespace and NetNamespace are paths. Without the second, the container has the node's network.
@@ -49,7 +49,7 @@ var (
 	readOnlyPaths = []string{"/proc/bus", "/proc/fs", "/proc/irq", "/proc/sys", "/proc/sysrq-trigger"}
 )
 
-func lines(list string) []string {
+func nonEmptyLines(list string) []string {
 	return strings.FieldsFunc(list, func(r rune) bool { return r == '\n' })
 }
 
@@ -62,7 +62,7 @@ func (c Config) spec(root, cgroup string, more []specs.Mount) (s *specs.Spec, er
 		Process: &specs.Process{
 			Args: c.Argv, Env: c.Env, Cwd: c.Dir, Terminal: c.Options.TTY, NoNewPrivileges: c.Options.NoNewPrivileges,
 			User:         specs.User{UID: c.user().UID, GID: c.user().GID, AdditionalGids: c.Groups, Umask: &c.Umask},
-			Capabilities: &specs.LinuxCapabilities{Bounding: granted, Permitted: granted, Effective: granted}, // exec leaves them to root only
+			Capabilities: &specs.LinuxCapabilities{Bounding: granted, Permitted: granted, Effective: granted}, // after execve only root keeps these capabilities
 			Rlimits:      rlimits(c.Options.Ulimits, hardLimit),
 		},
 		Linux: &specs.Linux{
@@ -102,9 +102,9 @@ func (m Mapping) forSpec() (list []specs.LinuxIDMapping) {
 	return list
 }
 
-// capabilities combines the lists as Docker does: a name counts more than "ALL", and adding more than dropping.
+// capabilities combines the lists as Docker does: a named capability overrides "ALL", and adding overrides dropping.
 func capabilities(o state.Container) (granted []string) {
-	add, drop := lines(o.Capabilities), lines(o.DropCapabilities)
+	add, drop := nonEmptyLines(o.Capabilities), nonEmptyLines(o.DropCapabilities)
 	for _, name := range rights.Capabilities {
 		usual := slices.Contains(add, state.AllCapabilities) || slices.Contains(defaultCapabilities, name) && !slices.Contains(drop, state.AllCapabilities)
 		if o.Privileged || slices.Contains(add, name) || usual && !slices.Contains(drop, name) {
@@ -121,7 +121,7 @@ func (c Config) sysctls() map[string]string {
 		// The kernel compares the node's ids, of which the main group has the lowest.
 		all["net.ipv4.ping_group_range"] = fmt.Sprintf("%d %d", c.GIDs.Main, IDs-1)
 	}
-	for _, line := range lines(c.Options.Sysctls) {
+	for _, line := range nonEmptyLines(c.Options.Sysctls) {
 		name, value, _ := strings.Cut(line, "=")
 		if all[name] = value; name == "net.ipv4.ping_group_range" {
 			all[name] = c.GIDs.pingRange(value)
@@ -130,8 +130,8 @@ func (c Config) sysctls() map[string]string {
 	return all
 }
 
-// special returns the mount of a file system that the kernel makes.
-func special(kind, at string, options ...string) specs.Mount {
+// kernelFSMount returns the mount of a file system that the kernel makes.
+func kernelFSMount(kind, at string, options ...string) specs.Mount {
 	for _, right := range []string{"suid", "exec", "dev"} {
 		if !slices.Contains(options, right) {
 			options = append(options, "no"+right)
@@ -147,18 +147,18 @@ func bind(from, at string) specs.Mount {
 // mounts returns all mounts, each after those above it.
 func (c Config) mounts(more []specs.Mount) []specs.Mount {
 	all := []specs.Mount{
-		special("proc", "/proc"),
-		special("tmpfs", "/dev", "dev", "exec", "mode=755", "size=64m"),
-		special("devpts", "/dev/pts", "dev", "newinstance", "ptmxmode=0666", "mode=0620", "gid=5"),
-		special("tmpfs", "/dev/shm", "mode=1777", fmt.Sprint("size=", cmp.Or(c.Options.ShmSize, defaultShmSize))),
-		special("mqueue", "/dev/mqueue"),
+		kernelFSMount("proc", "/proc"),
+		kernelFSMount("tmpfs", "/dev", "dev", "exec", "mode=755", "size=64m"),
+		kernelFSMount("devpts", "/dev/pts", "dev", "newinstance", "ptmxmode=0666", "mode=0620", "gid=5"),
+		kernelFSMount("tmpfs", "/dev/shm", "mode=1777", fmt.Sprint("size=", cmp.Or(c.Options.ShmSize, defaultShmSize))),
+		kernelFSMount("mqueue", "/dev/mqueue"),
 	}
 	if c.NetNamespace != "" { // only the owner of a network namespace may mount it
-		all = append(all, special("sysfs", "/sys", "ro"))
+		all = append(all, kernelFSMount("sysfs", "/sys", "ro"))
 	}
-	for _, line := range lines(c.Options.Tmpfs) {
+	for _, line := range nonEmptyLines(c.Options.Tmpfs) {
 		at, options, _ := strings.Cut(line, ":")
-		all = append(all, special("tmpfs", path.Clean(at), strings.FieldsFunc(options, func(r rune) bool { return r == ',' })...))
+		all = append(all, kernelFSMount("tmpfs", path.Clean(at), strings.FieldsFunc(options, func(r rune) bool { return r == ',' })...))
 	}
 	all = append(all, more...)
 	slices.SortStableFunc(all, func(a, b specs.Mount) int {
@@ -167,24 +167,24 @@ func (c Config) mounts(more []specs.Mount) []specs.Mount {
 	return all
 }
 
-var resources = map[string]int{"as": unix.RLIMIT_AS, "core": unix.RLIMIT_CORE, "cpu": unix.RLIMIT_CPU, "data": unix.RLIMIT_DATA,
+var rlimitsByName = map[string]int{"as": unix.RLIMIT_AS, "core": unix.RLIMIT_CORE, "cpu": unix.RLIMIT_CPU, "data": unix.RLIMIT_DATA,
 	"fsize": unix.RLIMIT_FSIZE, "locks": unix.RLIMIT_LOCKS, "memlock": unix.RLIMIT_MEMLOCK, "msgqueue": unix.RLIMIT_MSGQUEUE,
 	"nice": unix.RLIMIT_NICE, "nofile": unix.RLIMIT_NOFILE, "nproc": unix.RLIMIT_NPROC, "rss": unix.RLIMIT_RSS, "rtprio": unix.RLIMIT_RTPRIO,
 	"rttime": unix.RLIMIT_RTTIME, "sigpending": unix.RLIMIT_SIGPENDING, "stack": unix.RLIMIT_STACK}
 
 func hardLimit(name string) uint64 {
 	var l unix.Rlimit
-	_ = unix.Getrlimit(resources[name], &l) // cannot fail
+	_ = unix.Getrlimit(rlimitsByName[name], &l)
 	return l.Max
 }
 
 // defaultOpenFiles is below the billion of some systems: programs close all possible descriptors, or size tables by them.
 const defaultOpenFiles = "nofile 1048576 1048576"
 
-// rlimits caps the limits of the model: to exceed the keeper's would be a right on the node.
+// rlimits parses the model's ulimits, and caps them at the keeper's own, because a higher limit would be a privilege on the node.
 func rlimits(ulimits string, most func(name string) uint64) (list []specs.POSIXRlimit) {
 	seen := map[string]bool{}
-	for _, line := range append(lines(ulimits), defaultOpenFiles) {
+	for _, line := range append(nonEmptyLines(ulimits), defaultOpenFiles) {
 		var name string
 		var soft, hard int64
 		if _, err := fmt.Sscan(line, &name, &soft, &hard); err == nil && !seen[name] {

@@ -20,11 +20,11 @@ import (
 // Device is one device file of the node that a container gets.
 type Device struct {
 	rights.Device
-	mode, group uint32 // of the node's file
+	mode, group uint32 // of the device file on the node
 	number      uint64
 }
 
-// DeviceRights is what a node lets its containers have.
+// DeviceRights says which devices a node allows its containers to use.
 type DeviceRights struct {
 	Allowed        []string // all of which a privileged container gets
 	DisksAndMemory bool

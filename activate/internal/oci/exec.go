@@ -20,19 +20,19 @@ import (
 	"github.com/isonomia-mesh/isonomia/internal/wait"
 )
 
-// Exec is a further command in a container. It has the user, directory, environment and restrictions of the first.
+// Exec is an additional command in a running container. It has the user, directory, environment and restrictions of the main command.
 type Exec struct {
 	Argv                  []string
-	Env                   []string // added
+	Env                   []string // added to the container's environment
 	Stdin, Stdout, Stderr *os.File
-	Terminal              bool        // the three files are one
-	User                  *specs.User // in place of the first command's
-	Dir                   string      // likewise
+	Terminal              bool        // Stdin, Stdout and Stderr are the same terminal
+	User                  *specs.User // overrides the main command's user
+	Dir                   string      // overrides the main command's directory
 }
 
 const (
-	hangUpGrace = time.Second
-	thawPoll    = 20 * time.Millisecond
+	hangUpGrace      = time.Second
+	thawPollInterval = 20 * time.Millisecond
 )
 
 // Exec runs a command, and returns its exit code as a shell would. When ctx ends, the command gets SIGHUP, and then
@@ -44,8 +44,8 @@ func (b Bundle) Exec(ctx context.Context, e Exec) (int, error) {
 	}
 	defer os.RemoveAll(dir)
 	process, log, pid := filepath.Join(dir, configFile), filepath.Join(dir, logFile), filepath.Join(dir, pidFile)
-	for b.frozen() && ctx.Err() == nil { // for a snapshot; the runtime would refuse
-		wait.For(ctx, thawPoll)
+	for b.frozen() && ctx.Err() == nil { // the container is frozen for a snapshot, and the runtime would refuse to exec
+		wait.For(ctx, thawPollInterval)
 	}
 	if err := cmp.Or(b.writeProcess(process, e), showOnlyCgroup2(b.Cgroup)); err != nil {
 		return 0, err

@@ -12,12 +12,12 @@ import (
 const (
 	// IDs is how many user ids, and group ids, a container has.
 	IDs = volumes.IDs
-	// DiskBase is what a volume stores for id 0 of any container.
+	// DiskBase is the id on disk that a volume stores for id 0 of any container.
 	DiskBase = volumes.DiskBase
 
 	// The ranges of running containers lie in what systemd reserves for containers, above those of /etc/subuid and LXD.
-	firstRange = 0x40000000
-	rangeCount = 0x3000
+	firstIDRangeBase = 0x40000000
+	idRangeCount     = 0x3000
 )
 
 // Mapping maps the ids of a container to those of the node: Main is the service's own id, and any other N is Base+N.
@@ -44,10 +44,10 @@ func (m Mapping) Extents(first int) []syscall.SysProcIDMap {
 // Ranges gives each service with a running container a range of ids. The zero value is ready to use.
 type Ranges struct {
 	mu   sync.Mutex
-	held map[uint32]holder // by base
+	held map[uint32]rangeHolder // by base
 }
 
-type holder struct {
+type rangeHolder struct {
 	service uint32
 	starts  int
 }
@@ -58,16 +58,16 @@ func (r *Ranges) Take(service, wanted uint32) (uint32, error) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	if r.held == nil {
-		r.held = map[uint32]holder{}
+		r.held = map[uint32]rangeHolder{}
 	}
 	first := service
 	if wanted != 0 {
-		first = (wanted - firstRange) / IDs
+		first = (wanted - firstIDRangeBase) / IDs
 	}
-	for i := range uint32(rangeCount) {
-		base := firstRange + (first+i)%rangeCount*IDs
+	for i := range uint32(idRangeCount) {
+		base := firstIDRangeBase + (first+i)%idRangeCount*IDs
 		if h := r.held[base]; (h.starts == 0 || h.service == service) && service/IDs != base/IDs {
-			r.held[base] = holder{service, h.starts + 1}
+			r.held[base] = rangeHolder{service, h.starts + 1}
 			return base, nil
 		}
 	}
@@ -79,7 +79,7 @@ func (r *Ranges) Release(base uint32) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	if h := r.held[base]; h.starts > 1 {
-		r.held[base] = holder{h.service, h.starts - 1}
+		r.held[base] = rangeHolder{h.service, h.starts - 1}
 	} else {
 		delete(r.held, base)
 	}

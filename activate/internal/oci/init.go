@@ -14,10 +14,10 @@ import (
 // initPath is where a container with init = true has its process 1. The arguments are "--" and the command.
 const initPath = "/dev/init"
 
-// findInit returns a program for initPath. This one serves where the machine has no smaller one.
+// findInit returns a static program to mount at initPath. It falls back to this binary if the machine has no smaller init.
 func findInit() (string, error) {
 	self, _ := os.Executable()
-	for _, program := range []string{find("tini-static", "catatonit", "docker-init"), self} {
+	for _, program := range []string{findProgram("tini-static", "catatonit", "docker-init"), self} {
 		if RunsAnywhere(program) {
 			return filepath.EvalSymlinks(program)
 		}
@@ -36,15 +36,15 @@ func RunsAnywhere(program string) bool {
 	return err == nil && info.Mode()&0o001 != 0 && !slices.ContainsFunc(f.Progs, func(p *elf.Prog) bool { return p.Type == elf.PT_INTERP })
 }
 
-// Every program that can be a keeper can be process 1, even a test.
+// Any binary that imports this package, including a test binary, can act as a container's init.
 func init() {
 	if len(os.Args) > 2 && os.Args[0] == initPath {
-		os.Exit(supervise(os.Args[2:]))
+		os.Exit(runAsInit(os.Args[2:]))
 	}
 }
 
-// supervise runs a command, forwards signals to it, reaps orphans, and returns its exit code.
-func supervise(argv []string) int {
+// runAsInit runs a command, forwards signals to it, reaps orphans, and returns its exit code.
+func runAsInit(argv []string) int {
 	const cannotRun, pendingSignals = 127, 64
 	signals := make(chan os.Signal, pendingSignals)
 	signal.Notify(signals)
@@ -55,7 +55,7 @@ func supervise(argv []string) int {
 	}
 	go func() {
 		for sig := range signals {
-			if sig != syscall.SIGCHLD && sig != syscall.SIGURG { // Go sends itself the second
+			if sig != syscall.SIGCHLD && sig != syscall.SIGURG { // the Go runtime sends SIGURG to itself
 				_ = child.Signal(sig)
 			}
 		}

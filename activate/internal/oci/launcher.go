@@ -25,20 +25,20 @@ const runtimeTimeout = 5 * time.Minute
 
 // LauncherCommand returns the command of the shell that runs the runtime for the keeper with this root of control groups.
 func LauncherCommand(root string) []string {
-	return []string{"/bin/sh", "-c", launcherScript, "isonomia-launcher", bundlesOf(root)}
+	return []string{"/bin/sh", "-c", launcherScript, "isonomia-launcher", keeperBundlesDir(root)}
 }
 
 // PathOf returns the path at which other processes of root open a file of this one.
 func PathOf(f *os.File) string { return fmt.Sprintf("/proc/%d/fd/%d", os.Getpid(), f.Fd()) }
 
-// Launch is the way of one container from its bundle to its program.
+// Launch takes one container from its bundle to its running program, through the runtime's create and start steps.
 type Launch struct {
 	Bundle
 	Launcher       io.Writer // the input of LauncherCommand
 	View           *os.File  // from Bundle.Make
 	Stdout, Stderr *os.File
 
-	timeout time.Duration // of each run of the runtime; 0: runtimeTimeout
+	timeout time.Duration // for each run of the runtime; 0 means runtimeTimeout
 }
 
 // Create makes the container, whose process 1 waits for Start. With tty it also returns the master of its terminal.

@@ -42,7 +42,7 @@ func mayLeadOutside(name string) bool {
 	return strings.HasPrefix(name, "/proc/") || strings.HasPrefix(name+"/", "/dev/fd/")
 }
 
-// containerFiles are the mounts that the runtime has made at some point, in their order.
+// containerFiles lists, in order, the mounts that the runtime has made so far.
 type containerFiles []specs.Mount
 
 // resolve follows the links in a path as the container would, up to a place that mayLeadOutside. The path need not exist.

@@ -52,7 +52,7 @@ func TestMountPointsAreResolved(t *testing.T) {
 		{"/top", "/", refused}, {"/data/top", "/", refused}, {"/devices", "/", refused}, {"/top/proc", "/", refused}, {"/loop", "/", refused},
 		{"/srv", "/fds", refused}, {"/srv", "/devices/fd/7", refused},
 	} {
-		s := &specs.Spec{Root: &specs.Root{Path: image}, Process: &specs.Process{Cwd: c.dir}, Mounts: []specs.Mount{bind(volume, "/data"), special("tmpfs", c.at)}}
+		s := &specs.Spec{Root: &specs.Root{Path: image}, Process: &specs.Process{Cwd: c.dir}, Mounts: []specs.Mount{bind(volume, "/data"), kernelFSMount("tmpfs", c.at)}}
 		err := resolveLinks(s)
 		if got := s.Mounts[1].Destination; (err != nil) != (c.want == refused) || err == nil && got != c.want {
 			t.Errorf("%+v: %s, %v", c, got, err)
@@ -64,7 +64,7 @@ func TestLinksOfAnImageLeadNoRuntimeOutside(t *testing.T) {
 	testkit.NeedOverlays(t)
 	runtimes, err := Installed()
 	if err == nil {
-		err = try(runtimes[0], t.TempDir())
+		err = testRuntime(runtimes[0], t.TempDir())
 	}
 	if err != nil {
 		testkit.Missing(t, "containers: %v", err)

@@ -19,12 +19,12 @@ type Namespaces struct {
 	Net *os.File
 }
 
-// MakeNamespaces makes them, and names them in c. On the host network, Net is nil.
+// MakeNamespaces creates a container's namespaces, and stores their paths in c. On the host network, Net is nil.
 func (c *Config) MakeNamespaces(unshare Unshare) (n Namespaces, err error) {
 	if n.Layers, n.Net, err = unshare(c.UIDs.Extents(0), c.GIDs.Extents(0), !c.Options.HostNetwork); err != nil {
 		return Namespaces{}, fmt.Errorf("make namespaces: %w", err)
 	}
-	return c.complete(n, confine.User{UID: c.UIDs.Service, GID: c.GIDs.Service}, unshare)
+	return c.addIDMapNamespaces(n, confine.User{UID: c.UIDs.Service, GID: c.GIDs.Service}, unshare)
 }
 
 // JoinNamespaces is MakeNamespaces for a container in the network namespace of another, and in the user namespace that owns it.
@@ -37,11 +37,11 @@ func (c *Config) JoinNamespaces(network *os.File, service confine.User, unshare 
 	}
 	n := Namespaces{Net: network}
 	n.Layers = os.NewFile(uintptr(users), "user namespace")
-	return c.complete(n, service, unshare)
+	return c.addIDMapNamespaces(n, service, unshare)
 }
 
-// complete adds the namespaces that only map the owners of files. The files of service belong to the program's user.
-func (c *Config) complete(n Namespaces, service confine.User, unshare Unshare) (_ Namespaces, err error) {
+// addIDMapNamespaces adds the namespaces that only map the owners of files. The files of service belong to the program's user.
+func (c *Config) addIDMapNamespaces(n Namespaces, service confine.User, unshare Unshare) (_ Namespaces, err error) {
 	n.Root = confine.User{UID: c.UIDs.Outside(0), GID: c.GIDs.Outside(0)}
 	only := func(onDisk, outside uint32) []syscall.SysProcIDMap {
 		return []syscall.SysProcIDMap{{ContainerID: int(onDisk), HostID: int(outside), Size: 1}}
@@ -64,7 +64,7 @@ func (c *Config) complete(n Namespaces, service confine.User, unshare Unshare) (
 	return n, nil
 }
 
-// Close leaves the namespaces to the processes and mounts that use them.
+// Close closes the namespace handles. The namespaces live on while processes or mounts use them.
 func (n Namespaces) Close() {
 	for _, f := range []*os.File{n.Layers, n.Volumes, n.Upper, n.Kept, n.Net} {
 		f.Close()

@@ -13,7 +13,7 @@ import (
 
 func TestExtentsMapEachIDOnce(t *testing.T) {
 	for _, main := range []uint32{0, 1, 999, IDs - 1} {
-		m, next := Mapping{Main: main, Service: 70000, Base: firstRange}, 0
+		m, next := Mapping{Main: main, Service: 70000, Base: firstIDRangeBase}, 0
 		for _, e := range m.Extents(DiskBase) {
 			if e.ContainerID != DiskBase+next || e.Size < 1 || uint32(e.HostID) != m.Outside(uint32(next)) {
 				t.Errorf("main %d: %+v after %d ids", main, e, next)
@@ -27,7 +27,7 @@ func TestExtentsMapEachIDOnce(t *testing.T) {
 }
 
 func TestServicesShareNoRange(t *testing.T) {
-	const one, other = 70000, 70000 + rangeCount
+	const one, other = 70000, 70000 + idRangeCount
 	var r, successor Ranges
 	first, _ := r.Take(one, 0)
 	if sibling, _ := r.Take(one, 0); sibling != first {

@@ -18,8 +18,8 @@ import (
 // Path is where the runtime and its helpers are looked for. It is fixed because the keeper has no environment.
 const Path = "/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin:/run/current-system/sw/bin"
 
-// find returns the first of the programs that is installed, or "".
-func find(names ...string) string {
+// findProgram returns the first of the programs that is installed, or "".
+func findProgram(names ...string) string {
 	for _, name := range names {
 		for _, dir := range filepath.SplitList(Path) {
 			if path, err := exec.LookPath(filepath.Join(dir, name)); err == nil {
@@ -30,26 +30,26 @@ func find(names ...string) string {
 	return ""
 }
 
-// ErrNoRuntime says that a package may be all that the machine lacks.
+// ErrNoRuntime means that no OCI runtime is installed, which may be all that the machine lacks.
 var ErrNoRuntime = errors.New("the package runc is not installed")
 
-// Installed returns the paths of this machine's runtimes, the preferred one first, or what plainly keeps containers from
-// it. Only Choose shows that one works.
+// Installed returns the paths of this machine's runtimes, the preferred one first, or an error if the machine obviously cannot run containers. Only
+// Choose proves that a runtime works.
 func Installed() ([]string, error) {
 	if err := checkKernel(); err != nil {
 		return nil, err
 	}
-	runtimes := slices.DeleteFunc([]string{find("runc"), find("crun")}, func(path string) bool { return path == "" })
+	runtimes := slices.DeleteFunc([]string{findProgram("runc"), findProgram("crun")}, func(path string) bool { return path == "" })
 	switch {
 	case len(runtimes) == 0:
 		return nil, ErrNoRuntime
-	case find("nsenter") == "" || find("setsid") == "":
+	case findProgram("nsenter") == "" || findProgram("setsid") == "":
 		return nil, errors.New("the package util-linux is not installed")
 	}
 	return runtimes, nil
 }
 
-// kernelPassed spares the check each few seconds. A failure is not kept, because the owner may mend it.
+// kernelPassed caches a successful checkKernel. A failure is not cached, because the administrator may fix it.
 var kernelPassed atomic.Bool
 
 func checkKernel() error {

@@ -18,19 +18,19 @@ import (
 )
 
 const (
-	trialDir     = "container-trial"
-	trialTimeout = 30 * time.Second // of each step
-	trialRange   = firstRange - IDs // no service's container has these ids
-	trialAnswer  = "it works"
-	trialScript  = ": >/file && : >/volume/file && echo " + trialAnswer
-	trialOutput  = 1000 // bytes that are read
+	trialDir            = "container-trial"
+	trialTimeout        = 30 * time.Second       // of each step
+	trialRange          = firstIDRangeBase - IDs // no service's container has these ids
+	trialAnswer         = "it works"
+	trialScript         = ": >/file && : >/volume/file && echo " + trialAnswer
+	maxTrialOutputBytes = 1000
 )
 
 // shellDirs have the machine's shell and its libraries. The trial's image is empty.
 var shellDirs = []string{"/bin", "/etc", "/lib", "/lib64", "/nix", "/usr"}
 
-// try runs a container by the steps of a keeper. Its layer and its volume are in dir, because the file system matters.
-func try(runtime, dir string) error {
+// testRuntime runs a test container the way a keeper would. Its layer and volume are in dir, because the file system matters.
+func testRuntime(runtime, dir string) error {
 	scratch := filepath.Join(dir, trialDir)
 	defer os.RemoveAll(scratch)
 	root, err := trialRoot(scratch)
@@ -63,7 +63,7 @@ func trialRoot(scratch string) (confine.Root, error) {
 			root.Binds = append(root.Binds, confine.Bind{From: resolved, At: dir, ReadOnly: true})
 		}
 	}
-	if err := os.RemoveAll(scratch); err != nil { // of a process that was killed
+	if err := os.RemoveAll(scratch); err != nil { // left over from a process that was killed
 		return root, err
 	}
 	for _, dir := range []string{scratch, root.Files, volume.From} {
@@ -79,11 +79,11 @@ const sweeperScript = `read -r line; echo 1 >"$1/cgroup.kill"
 for pause in 0.01 0.1 1 1 1; do rmdir "$1"; rmdir "${1%/*}" && break; sleep $pause; done
 exec rm -rf "$2"`
 
-// inScratchGroup calls use with a new control group. Nothing of that stays, even if this process is killed.
+// inScratchGroup calls use with a temporary cgroup, which is removed afterwards even if this process is killed.
 func inScratchGroup(use func(group *os.File) error) error {
 	var used error
 	err := confine.TryGroup(func(group *os.File) {
-		argv := []string{"/bin/sh", "-c", sweeperScript, "isonomia-sweeper", group.Name(), bundlesOf(filepath.Dir(group.Name()))}
+		argv := []string{"/bin/sh", "-c", sweeperScript, "isonomia-sweeper", group.Name(), keeperBundlesDir(filepath.Dir(group.Name()))}
 		var sweeper shell
 		if sweeper, used = startShell(argv, &syscall.SysProcAttr{Setsid: true}); used == nil {
 			defer sweeper.end()
@@ -116,20 +116,20 @@ func runTrial(l Launch, runtime string, root confine.Root) error {
 		err = l.Start()
 	}
 	sink.Close()
-	if err := judgeOutput(output, err); err != nil {
+	if err := checkTrialOutput(output, err); err != nil {
 		return fmt.Errorf("%s %w: %w", runtime, ErrRuntimeFails, err)
 	}
 	return nil
 }
 
-// judgeOutput returns nil if the trial's script has run to its end. Otherwise it adds the output to the error of the launch.
-func judgeOutput(output *os.File, launchErr error) error {
+// checkTrialOutput returns nil if the trial's script has run to its end. Otherwise it adds the output to the error of the launch.
+func checkTrialOutput(output *os.File, launchErr error) error {
 	patience := trialTimeout
 	if launchErr != nil { // what is left of the runtime may hold the pipe
 		patience = 100 * time.Millisecond
 	}
 	_ = output.SetReadDeadline(time.Now().Add(patience)) // pipes have deadlines
-	text, err := io.ReadAll(io.LimitReader(output, trialOutput))
+	text, err := io.ReadAll(io.LimitReader(output, maxTrialOutputBytes))
 	said := strings.Join(strings.Fields(string(text)), " ")
 	if launchErr == nil && strings.HasSuffix(said, trialAnswer) {
 		return nil
@@ -141,7 +141,7 @@ func judgeOutput(output *os.File, launchErr error) error {
 	return fmt.Errorf("%w: %s", err, said)
 }
 
-// shell is a process that ends with its input, and so with this one.
+// shell is a helper process that exits when its stdin closes, and so when this process dies.
 type shell struct {
 	cmd   *exec.Cmd
 	input io.WriteCloser

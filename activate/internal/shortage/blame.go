@@ -8,19 +8,19 @@ import (
 // Service is one running instance.
 type Service struct {
 	ID             string
-	Use            int64 // swapped pages and files in memory too
+	Use            int64 // includes swapped pages and tmpfs files
 	LargestProcess int64
 	Reserved       int64
 	Unswappable    int64 // its limit: a service with one gets no swap
 	Database       bool
 }
 
-// databaseDiscount divides what a database has beyond its reservation. So it is the culprit only if it dwarfs all others.
+// databaseDiscount divides a database's memory use above its reservation, so that it is killed only if it dwarfs all other services.
 const databaseDiscount = 8
 
 func (s Service) excess() int64 { return s.Use - s.Reserved }
 
-func (s Service) blame() int64 {
+func (s Service) weightedExcess() int64 {
 	if s.Database && s.excess() > 0 {
 		return s.excess() / databaseDiscount
 	}
@@ -32,16 +32,18 @@ func Largest(all []Service) Service {
 	if len(all) == 0 {
 		return Service{}
 	}
-	return slices.MaxFunc(all, func(a, b Service) int { return cmp.Or(cmp.Compare(a.blame(), b.blame()), cmp.Compare(a.ID, b.ID)) })
+	return slices.MaxFunc(all, func(a, b Service) int {
+		return cmp.Or(cmp.Compare(a.weightedExcess(), b.weightedExcess()), cmp.Compare(a.ID, b.ID))
+	})
 }
 
-// Remedy is what ends for a lasting stall. It may be nothing.
+// Remedy says what to kill to end a lasting memory stall. It may be nothing.
 type Remedy struct {
 	Chores  bool
-	Service string // its ID
+	Service string // the ID of the service to kill
 }
 
-// RemedyFor ends chores first, and no service whose end would be unjust or free next to nothing.
+// RemedyFor kills background tasks first. It spares a service that did not cause the shortage, or whose memory would hardly help.
 func RemedyFor(m Machine, before Baseline, all []Service) Remedy {
 	if m.Chores.Total() > m.Reserve()/8 {
 		return Remedy{Chores: true}
@@ -53,7 +55,7 @@ func RemedyFor(m Machine, before Baseline, all []Service) Remedy {
 	return Remedy{Service: culprit.ID}
 }
 
-// Protection is what the kernel takes from a service only when nobody else has anything to give.
+// Protection returns how much of a service's memory the kernel should reclaim only as a last resort (memory.low).
 func (m Machine) Protection(s Service) int64 {
 	claim := s.Reserved
 	if s.Database && claim == 0 {
@@ -64,12 +66,12 @@ func (m Machine) Protection(s Service) int64 {
 
 // The kernel kills the process with the highest sum of its score and its size, in thousandths of memory and swap.
 const (
-	OwnScore   = -500 // of agent, keeper and proxy, as in the unit
+	OwnScore   = -500 // score of agent, keeper and proxy, as in the systemd unit
 	ChoreScore = 1000
 
-	maxScore         = 900
-	aboveOwn         = 100 // the least lead of any service
-	reservationBonus = 100 // the most that an unused reservation takes off
+	maxScore            = 900
+	minScoreAboveKeeper = 100 // a service's score is at least this much above the keeper's
+	reservationBonus    = 100 // the most that an unused reservation lowers a score
 )
 
 // Scores are values of oom_score_adj.
@@ -78,13 +80,13 @@ type Scores struct {
 	ByID map[string]int // of all processes of a service
 }
 
-// Rank returns scores by which the kernel sees each service's largest process as large as the service's blame. What a process
-// takes afterwards adds to that by itself. own is the keeper's score, below which it may not be allowed to go.
+// Rank returns OOM scores that make each service's largest process look as large to the kernel as the service's weighted excess memory. Later growth
+// of a process adds to that by itself. own is the keeper's score, below which it may not be allowed to set others.
 func Rank(m Machine, before Baseline, all []Service, own int) Scores {
-	lowest := min(own+aboveOwn, ChoreScore)
+	lowest := min(own+minScoreAboveKeeper, ChoreScore)
 	thousandth := max((m.Ceiling+m.Swap)/1000, 1)
 	correction := func(s Service) int {
-		return int(max(s.blame()/thousandth, -reservationBonus) - s.LargestProcess/thousandth)
+		return int(max(s.weightedExcess()/thousandth, -reservationBonus) - s.LargestProcess/thousandth)
 	}
 	base := max(lowest, 0)
 	for _, s := range all {

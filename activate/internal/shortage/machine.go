@@ -1,5 +1,5 @@
-// Package shortage decides how a node's memory is shared, and who suffers when it runs out. It does no I/O.
-// docs/internals/CONTAINERS.md has the rules. All amounts are bytes.
+// Package shortage decides how a node's memory is shared, and what is killed when it runs out. It does no I/O. docs/internals/CONTAINERS.md has the
+// rules. All amounts are bytes.
 package shortage
 
 import "time"
@@ -7,11 +7,11 @@ import "time"
 const (
 	minReserve = 64 << 20
 	maxReserve = 256 << 20
-	// maxYielding bounds what comes off the ceiling for memory that may yield to pressure, as the cache of ZFS does.
-	maxYielding = 512 << 20
+	// maxReclaimableAllowance bounds what comes off the ceiling for memory that may yield to pressure, as the cache of ZFS does.
+	maxReclaimableAllowance = 512 << 20
 )
 
-// Use is memory that the kernel cannot drop, as it can cached files.
+// Use is an amount of memory that the kernel cannot simply drop, so it excludes the page cache.
 type Use struct{ Resident, Swapped int64 }
 
 // Total is what would be resident without swap.
@@ -21,18 +21,18 @@ func (u Use) Total() int64 { return u.Resident + u.Swapped }
 type Machine struct {
 	Size, Swap            int64
 	All, Services, Chores Use
-	Kernel                int64 // the part of All that no process has
+	Kernel                int64 // the part of All that belongs to no process
 	// Unswappable is how much the services may come to use that the ceiling could not push into swap.
 	Unswappable int64
-	Ceiling     int64 // the one in force
+	Ceiling     int64 // the current memory limit of all services and background tasks
 	// Inherited is what the services had when this keeper took them over. It still fits after they have restarted.
 	Inherited int64
 }
 
-// Reserve is left above the ceiling, for the cached program of agent, keeper and proxy, and for their next allocations.
+// Reserve is the memory kept free above the ceiling, for the cached binary and the next allocations of agent, keeper and proxy.
 func (m Machine) Reserve() int64 { return min(max(m.Size/16, minReserve), maxReserve, m.Size/8) }
 
-// Outside is what neither services nor chores use: the kernel, the agent and foreign programs.
+// Outside returns the memory used by neither services nor background tasks: by the kernel, the agent and other programs.
 func (m Machine) Outside() Use {
 	return Use{max(m.All.Resident-m.Services.Resident-m.Chores.Resident, 0), max(m.All.Swapped-m.Services.Swapped-m.Chores.Swapped, 0)}
 }
@@ -40,15 +40,15 @@ func (m Machine) Outside() Use {
 // OtherPrograms is Outside without the kernel, whose lists of free pages make it vary by tens of megabytes.
 func (m Machine) OtherPrograms() int64 { return max(m.Outside().Total()-m.Kernel, 0) }
 
-// NextCeiling returns the most that services and chores may have together. It never falls to what services use,
-// and their growth never lifts it.
+// NextCeiling returns the memory limit for all services and background tasks. It never drops to the services' current use, and their growth never
+// raises it.
 func (m Machine) NextCeiling() int64 {
 	outside := m.Outside().Resident
 	yielding := min(m.Kernel, outside)
 	if m.Swap > 0 {
 		yielding = outside
 	}
-	wanted := m.Size - m.Reserve() - (outside - yielding) - min(yielding, m.Size/3, maxYielding)
+	wanted := m.Size - m.Reserve() - (outside - yielding) - min(yielding, m.Size/3, maxReclaimableAllowance)
 	if m.Swap > 0 {
 		wanted = max(wanted, min(m.Unswappable+m.Reserve(), m.Size))
 	}
@@ -56,8 +56,7 @@ func (m Machine) NextCeiling() int64 {
 	return max(wanted, min(m.Ceiling, inUse), m.Inherited+m.Reserve())
 }
 
-// ChoreLimit is what the services and their cached programs leave below the ceiling.
-// With swap, their idle memory may give way to some more.
+// ChoreLimit returns the memory limit of background tasks: what the services leave below the ceiling, or somewhat more if idle memory can be swapped.
 func (m Machine) ChoreLimit() int64 {
 	least := m.Reserve() / 2
 	if m.canSwap() {
@@ -69,18 +68,18 @@ func (m Machine) ChoreLimit() int64 {
 func (m Machine) freeSwap() int64 { return max(m.Swap-m.All.Swapped, 0) }
 func (m Machine) canSwap() bool   { return m.freeSwap() > m.Reserve() }
 
-// room is what is left for the services' cached files.
-func (m Machine) room() int64 {
+// pageCacheRoom is what is left for the services' cached files.
+func (m Machine) pageCacheRoom() int64 {
 	return min(m.Ceiling-m.Services.Resident, m.Size-m.All.Resident-m.Reserve()/2)
 }
 
 // UntilKill is how much more the services can take before the kernel kills.
-func (m Machine) UntilKill() int64 { return max(m.room(), 0) + m.freeSwap() }
+func (m Machine) UntilKill() int64 { return max(m.pageCacheRoom(), 0) + m.freeSwap() }
 
 // IsShort reports whether the services would leave too little for their programs, if they used all their memory at once.
-func (m Machine) IsShort() bool { return m.room()-m.Services.Swapped < m.Reserve()*3/4 }
+func (m Machine) IsShort() bool { return m.pageCacheRoom()-m.Services.Swapped < m.Reserve()*3/4 }
 
-// ChoresAreShort reports whether chores have filled their limit, and cannot go on in swap.
+// ChoresAreShort reports whether background tasks have reached their memory limit, and cannot swap.
 func (m Machine) ChoresAreShort() bool {
 	return !m.canSwap() && m.Chores.Resident > 0 && m.ChoreLimit()-m.Chores.Resident < m.Reserve()
 }
@@ -90,14 +89,14 @@ func (m Machine) OwnProtection(agent, keeper Use) (ofAgent, ofKeeper int64) {
 	return min(agent.Total()+m.Reserve()*3/4, m.Size/4), min(keeper.Total()+m.Reserve()/4, m.Size/4)
 }
 
-// Waits are the counters of a group of processes.
+// Waits holds the memory stall time and the major page faults of a group of processes.
 type Waits struct {
 	Stalled     time.Duration
 	MajorFaults int64
 }
 
-// faultTime is what a page from a cheap disk takes.
-const faultTime = 10 * time.Millisecond
+// majorFaultCost is the assumed time to read a page from a slow disk.
+const majorFaultCost = 10 * time.Millisecond
 
 // Since returns for how long they have waited for memory. The kernel counts only a part of the time in which programs read
 // their evicted pages again. So major faults count too, unless they may come from a fast swap.
@@ -106,10 +105,10 @@ func (w Waits) Since(before Waits, m Machine) time.Duration {
 	if m.canSwap() {
 		return stalled
 	}
-	return max(stalled, time.Duration(w.MajorFaults-before.MajorFaults)*faultTime)
+	return max(stalled, time.Duration(w.MajorFaults-before.MajorFaults)*majorFaultCost)
 }
 
-// Stall is for how long processes have been waiting for memory. Calm times count against it.
+// Stall is the accumulated time in which processes have waited for memory. Periods without waiting reduce it.
 type Stall time.Duration
 
 // stallRule returns from which share of waiting a span counts, and when a stall is lasting. Swapping is often over by itself.
@@ -129,13 +128,13 @@ func (s Stall) After(m Machine, span, waited time.Duration) Stall {
 	return min(s+min(Stall(span), lasting/2), lasting)
 }
 
-// IsLasting reports whether somebody has to end.
+// IsLasting reports whether the stall has lasted so long that something must be killed.
 func (s Stall) IsLasting(m Machine) bool {
 	_, lasting := m.stallRule()
 	return s >= lasting
 }
 
-// Baseline is what was in use shortly before the machine became short.
+// Baseline is the memory use of services and other programs shortly before the machine ran short.
 type Baseline struct{ services, outside int64 }
 
 const baselineLag = 10 * time.Second

@@ -195,7 +195,6 @@ func (p *page) writeServiceEntry(s api.GraphService) {
 	p.printf(`</article>`)
 }
 
-// writeRelations lists a service's dependencies, and then its dependents.
 func (p *page) writeRelations(service string) {
 	needs, neededBy := map[api.EdgeKind][]relatedService{}, map[api.EdgeKind][]relatedService{}
 	for _, e := range p.edges[service] {

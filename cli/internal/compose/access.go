@@ -169,7 +169,6 @@ func (t *translator) convertDeviceMount(s *service, m mount) bool {
 	return true
 }
 
-// isSeccompUnconfined reports whether an item of security_opt turns the seccomp filter off.
 func isSeccompUnconfined(option string) bool {
 	return option == "seccomp:unconfined" || option == "seccomp=unconfined"
 }

@@ -291,7 +291,6 @@ func (d *yamlDocuments) position(at keyPath) config.Range {
 	return sourceRange(h.file, h.key)
 }
 
-// findValuePosition returns the position of the first value that matches.
 func (d *yamlDocuments) findValuePosition(matches func(string) bool) config.Range {
 	for _, doc := range d.all {
 		for queue := []*yaml.Node{doc.root}; len(queue) > 0; queue = append(queue[1:], queue[0].Content...) {

@@ -75,7 +75,6 @@ func parseScalar(value any) any {
 	return value
 }
 
-// asList returns value as a list, wrapping a single value in a list.
 func asList(value any) []any {
 	if list, ok := value.([]any); ok || value == nil {
 		return list
@@ -108,7 +107,6 @@ func (t *translator) policyLayers(extensions ...extensionMap) (all []extensionMa
 	return all
 }
 
-// firstLayerWithKey returns the first layer that sets key, or an empty mapping.
 func firstLayerWithKey(layers []extensionMap, key string) extensionMap {
 	if i := slices.IndexFunc(layers, func(s extensionMap) bool { return s.has(key) }); i >= 0 {
 		return layers[i]

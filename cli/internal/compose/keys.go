@@ -145,7 +145,6 @@ func allKeyNames() (names []string) {
 	return names
 }
 
-// unsupportedKey is a key in a project that is refused or has no effect.
 type unsupportedKey struct {
 	keyRule
 	at keyPath

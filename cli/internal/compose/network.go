@@ -89,7 +89,6 @@ func (t *translator) hostAliases(s *service) (aliases []string) {
 	return aliases
 }
 
-// portBlock holds the attributes of one port block in the model.
 type portBlock struct {
 	at         keyPath
 	number     int // the port number on the node; 0 means any free port

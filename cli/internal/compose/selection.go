@@ -308,7 +308,6 @@ func (s *blockSelector) writeModel(blocks []*modelBlock) {
 
 var anySecretPattern = lazyRegexp(`\bsecret\.([\w-]+)`)
 
-// referencedSecrets returns the set of secrets that a part of a model refers to.
 func referencedSecrets(text string) map[string]bool {
 	names := map[string]bool{}
 	for _, found := range anySecretPattern().FindAllStringSubmatch(text, -1) {

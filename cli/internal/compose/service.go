@@ -242,7 +242,6 @@ func (t *translator) eitherKey(s *service, key string, other ...string) keyPath 
 	return s.at.in(other...)
 }
 
-// resourceLimits returns the CPU, memory and process limits of one instance.
 func (s *service) resourceLimits() types.Resource {
 	const defaultPeriod = 100_000 // microseconds
 	l := cmp.Or(s.Deploy.Resources.Limits, &types.Resource{})

@@ -347,7 +347,6 @@ func (t *translator) writeConfigMount(at keyPath, ref types.FileReferenceConfig)
 	}
 }
 
-// writeStorageService writes the service block of a volume or package.
 func (t *translator) writeStorageService(s *storageService) {
 	t.writeBlock(s.at, "service", s.name, func() {
 		t.set(s.at, "type", map[bool]string{true: "volume", false: "package"}[s.isVolume])

@@ -212,7 +212,6 @@ func (t *translator) reportPublishedRoute(r traefikRoute, chosen hostRoutes, cho
 	}
 }
 
-// firstError returns the summary of the model's first error, or "" if there is none.
 func (m *Model) firstError() (summary string) {
 	for _, d := range m.Diagnostics {
 		if d.Severity == config.SeverityError {

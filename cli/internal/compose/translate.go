@@ -257,7 +257,6 @@ func (t *translator) set(at keyPath, name string, value any) {
 	t.writeLine(at, name+" = "+t.formatValue(at, value))
 }
 
-// setIfNonZero writes an attribute, unless its value is zero or empty.
 func (t *translator) setIfNonZero(at keyPath, name string, value any) {
 	if text := t.formatValue(at, value); !slices.Contains([]string{`""`, `"0s"`, "0", "false", "[]", "{}", "null"}, text) {
 		t.set(at, name, hclExpression(text))

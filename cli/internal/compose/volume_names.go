@@ -76,7 +76,6 @@ func (t *translator) preferredVolumeName(m mount) (name, written string) {
 	return "", ""
 }
 
-// pathVolumeName returns the name of the volume for a file or a directory of the project.
 func (t *translator) pathVolumeName(file string) string {
 	return t.volumeNames[label.Mount(t.displayPath(file))]
 }

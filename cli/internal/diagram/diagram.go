@@ -110,7 +110,6 @@ func serviceBox(s api.GraphService) Box {
 
 func hasFailed(r api.GraphInstance) bool { return r.Phase == string(state.Failed) }
 
-// groupBoxFunc returns a function that gives the box of a service's group.
 func groupBoxFunc(g api.Graph) func(api.GraphService) Box {
 	sizes := map[string]int{}
 	for _, s := range g.Services {

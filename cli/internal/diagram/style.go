@@ -119,7 +119,6 @@ type frameWriter interface {
 	close(depth int)
 }
 
-// writeFrames writes all boxes, opening and closing their frames in order.
 func (d Diagram) writeFrames(w frameWriter) {
 	if len(d.Boxes) == 0 {
 		w.box(0, Box{ID: "empty", Note: "no services", Shape: ShapeRemark})

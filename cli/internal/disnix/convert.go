@@ -156,7 +156,6 @@ func (c *converter) noteUnconverted(root *xmlElement) {
 	}
 }
 
-// sortedEntries iterates over a map in the order of its keys.
 func sortedEntries[V any](m map[string]V) iter.Seq2[string, V] {
 	return func(yield func(string, V) bool) {
 		for _, key := range slices.Sorted(maps.Keys(m)) {

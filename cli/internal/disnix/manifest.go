@@ -141,7 +141,6 @@ func (e *xmlElement) value(separator string) string {
 	return string(e.chars)
 }
 
-// unreadElements returns the topmost elements below e that were not read.
 func (e *xmlElement) unreadElements() (out []*xmlElement) {
 	for _, c := range e.children {
 		if c.read {

@@ -15,7 +15,6 @@ import (
 	"github.com/isonomia-mesh/isonomia/model/types"
 )
 
-// nixPlatforms maps Nix system names to Isonomia's platform names.
 var nixPlatforms = map[string]string{"x86_64-linux": "linux/amd64", "i686-linux": "linux/386", "aarch64-linux": "linux/arm64", "armv6l-linux": "linux/arm",
 	"armv7l-linux": "linux/arm", "riscv64-linux": "linux/riscv64", "powerpc64le-linux": "linux/ppc64le", "s390x-linux": "linux/s390x"}
 
@@ -230,6 +229,5 @@ func (c *converter) stateBlock(s *service, f convertedService) string {
 	return ""
 }
 
-// modulesWithoutSnapshots are the Dysnomia modules that have no snapshot operation.
 var modulesWithoutSnapshots = []string{types.Process, managedProcessModule, types.SystemdUnit, "axis2-webservice", "docker-container", "s6-rc-service",
 	"supervisord-program", "sysvinit-script", "tomcat-webapplication", "xinetd-service"}

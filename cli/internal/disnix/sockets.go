@@ -11,13 +11,11 @@ import (
 	"strings"
 )
 
-// systemdSocket is a listening socket that systemd opens for a service.
 type systemdSocket struct {
 	port int
 	udp  bool
 }
 
-// socketUnit holds the parsed settings of a systemd *.socket file.
 type socketUnit struct {
 	sockets []systemdSocket // in the order in which systemd passes them to the program
 	name    string          // the sockets' name in LISTEN_FDNAMES

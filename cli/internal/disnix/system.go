@@ -133,7 +133,6 @@ func (s *disnixSystem) eachMapping(list *xmlElement, do func(serviceMapping)) er
 	return nil
 }
 
-// nodeNames returns the sorted, distinct node names of the mappings' targets.
 func nodeNames(mappings []serviceMapping) (names []string) {
 	for _, m := range mappings {
 		names = append(names, m.target.name)

@@ -104,7 +104,6 @@ func checkNewer(offered, has string) error {
 	return nil
 }
 
-// clusterView is the cluster's members and problems at one moment.
 type clusterView struct {
 	members  []api.Member
 	problems []api.Problem

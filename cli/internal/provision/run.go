@@ -78,8 +78,7 @@ func (r *commandRun) warn(m *machine, text string) {
 	r.sayf(m, "warning: %s", text)
 }
 
-// inspect connects to the targets and reads their facts. With keepPackages, nothing is uploaded to a machine that has Isonomia's deb or rpm
-// installed.
+// inspect connects to the targets and reads their facts. With keepPackages, it uploads nothing to machines that have the deb or rpm.
 func (r *commandRun) inspect(ctx context.Context, keepPackages bool) error {
 	for _, t := range r.Targets { // connect one at a time, because ssh and sudo may prompt the user
 		m := &machine{Target: t}

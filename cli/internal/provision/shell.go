@@ -39,8 +39,7 @@ type shell struct {
 	closed       sync.Once
 }
 
-// sshArguments returns the arguments for ssh to run "sh", which works in every login shell. The user's options come first, so that they take
-// precedence.
+// sshArguments returns ssh's arguments for running "sh", which works in every login shell. The user's options come first, so they win.
 func sshArguments(t Target, canAsk bool) []string {
 	options := slices.Concat(t.Options, []string{"ClearAllForwardings=yes", "RemoteCommand=none", "ConnectTimeout=20", "ServerAliveInterval=10", "LogLevel=ERROR"})
 	if !canAsk {

@@ -125,7 +125,6 @@ func parseHostKey(text string) (string, error) {
 	return "", errors.New("--host-key must be a fingerprint, SHA256:...; to print the fingerprint, run this on the server: ssh-keygen -lf /etc/ssh/ssh_host_ed25519_key.pub")
 }
 
-// knownHostFingerprints returns the fingerprints that a known_hosts file has for an address.
 func knownHostFingerprints(file, address string) (pins []string, _ error) {
 	check, err := knownhosts.New(file)
 	if err != nil {

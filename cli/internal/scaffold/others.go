@@ -14,7 +14,6 @@ import (
 	"github.com/isonomia-mesh/isonomia/model/ospackage"
 )
 
-// procfileEntry is one line of a Procfile: a process name and its command.
 type procfileEntry struct{ name, command string }
 
 // parseProcfile returns a Procfile's entries with the main service first, or nil if it has no long-running process.

@@ -94,7 +94,6 @@ func (g Guess) Model() []byte {
 	return config.Format([]byte(fmt.Sprintf(modelTemplate, g.Service, body) + rest + g.additionalServices()))
 }
 
-// ingressBody returns the attributes of the model's ingress block.
 func (g Guess) ingressBody() string {
 	const uploads = "buffer_uploads = true # slow clients do not block a worker; remove this if the program needs request bodies as they arrive\n"
 	name := hclString(g.Service)
@@ -120,7 +119,6 @@ func (g Guess) serviceBody(typ, more string) string {
 	return body + g.dependsOn() + more + "\n" + g.buildBlock() + g.portBlock() + g.runBlock()
 }
 
-// serviceNames is the set of service names already used in the model.
 type serviceNames map[string]bool
 
 // reserve returns wanted, with a number appended if that is taken, and marks the result as used.

@@ -227,7 +227,6 @@ func detectFixedPort(source string) int {
 	return portNumber(firstSubmatch(`(?i)(?:\blisten\(|\bport\s*:?=\s*|--port |"(?:0\.0\.0\.0)?:|\(\(["'](?:0\.0\.0\.0)?["'], *)(\d{4,5})\b`, source))
 }
 
-// healthRoutePattern matches the usual names of a route for health checks.
 const healthRoutePattern = `(?:api/)?(?:healthz?|healthcheck|livez|up|ping)/?`
 
 // detectHealthPath returns a path that the program's main source file has a route for, or "". A blind guess could fail the first deploy.

@@ -130,14 +130,14 @@ func (u *putBody) reader() io.Reader { return io.NewSectionReader(u, 0, u.size) 
 
 // meteredReader reports what it reads as an attempt's progress, and applies a rate limit.
 type meteredReader struct {
-	source io.Reader
-	try    *attempt
-	limit  rateLimit
+	source  io.Reader
+	attempt *attempt
+	limit   rateLimit
 }
 
 func (r meteredReader) Read(p []byte) (int, error) {
 	n, err := r.source.Read(p[:min(len(p), r.limit.step)])
-	if ended := r.try.countTransfer(r.limit, n); ended != nil {
+	if ended := r.attempt.countTransfer(r.limit, n); ended != nil {
 		return 0, ended
 	}
 	return n, err

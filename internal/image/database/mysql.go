@@ -25,14 +25,14 @@ func (mySQL) damageSigns() []string {
 
 const damagedTable = "a table is damaged"
 
-var upgradedTo = regexp.MustCompile(`"version": ?"([\d.]+)"`)
+var upgradeHistoryPattern = regexp.MustCompile(`"version": ?"([\d.]+)"`)
 
 func (mySQL) whyUnopenable(s Server, files Files) string {
 	file := func(name string) string { return files(path.Join(s.DataDir, name)) }
-	maria, oracle := seriesOf(s.env["MARIADB_VERSION"]), seriesOf(s.env["MYSQL_VERSION"])
-	data := seriesOf(cmp.Or(file("mariadb_upgrade_info"), file("mysql_upgrade_info")))
-	for _, found := range upgradedTo.FindAllStringSubmatch(file("mysql_upgrade_history"), -1) {
-		data = seriesOf(found[1])
+	maria, oracle := parseSeries(s.env["MARIADB_VERSION"]), parseSeries(s.env["MYSQL_VERSION"])
+	data := parseSeries(cmp.Or(file("mariadb_upgrade_info"), file("mysql_upgrade_info")))
+	for _, found := range upgradeHistoryPattern.FindAllStringSubmatch(file("mysql_upgrade_history"), -1) {
+		data = parseSeries(found[1])
 	}
 	ofMySQL8, ofMaria := file("mysql.ibd") != "", file("mysql/global_priv.frm") != ""
 	switch {
@@ -43,7 +43,7 @@ func (mySQL) whyUnopenable(s Server, files Files) string {
 	case maria.known():
 	case oracle.known() && ofMaria:
 		return "the image has MySQL, but the data is from MariaDB"
-	case oracle.before(data), ofMySQL8 && oracle.before(series{major: 8}):
+	case oracle.before(data), ofMySQL8 && oracle.before(releaseSeries{major: 8}):
 		return fmt.Sprintf("the image has MySQL %v, but the data is from a later version", oracle)
 	}
 	return ""
@@ -71,31 +71,31 @@ func (m mySQL) ping(ctx context.Context, s Session) Answer {
 	switch res, err := m.query(ctx, s, m.root(ctx, s), "SELECT 1"); {
 	case errors.Is(err, ErrNoAccess):
 		return Unknown
-	case mentions(res.Stderr, noConnection):
+	case containsAnyFold(res.Stderr, noConnection):
 		return Silent
 	}
 	return Serving
 }
 
-func (mySQL) flush(context.Context, Session) error { return nil } // commits are in its redo log
+func (mySQL) flush(context.Context, Session) error { return nil } // nothing to flush, because commits are in the redo log
 
-// storedTables leaves out the engines that have their rows elsewhere. A table that cannot be opened has no engine.
-const storedTables = `SELECT HEX(table_schema), HEX(table_name) FROM information_schema.tables
+// storedTablesQuery leaves out the engines that have their rows elsewhere. A table that cannot be opened has no engine.
+const storedTablesQuery = `SELECT HEX(table_schema), HEX(table_name) FROM information_schema.tables
 WHERE table_type IN ('BASE TABLE', 'SYSTEM VERSIONED') AND table_schema <> 'performance_schema'
 AND (engine IS NULL OR engine IN ('InnoDB', 'MyISAM', 'Aria', 'ROCKSDB'))`
 
-// readAll reads as root. If the entry point has drawn root's password, it reads what the application's user can.
+// readAll reads all tables as root. If the entry point has generated a random root password, it reads what the application's user can.
 func (m mySQL) readAll(ctx context.Context, s Session) error {
 	root := m.root(ctx, s)
-	tables, asRoot := m.query(ctx, s, root, storedTables)
+	tables, asRoot := m.query(ctx, s, root, storedTablesQuery)
 	if asRoot == nil {
 		return m.check(ctx, s, root, tables.Stdout)
 	}
 	user := s.variable(ctx, "MARIADB_USER", "MYSQL_USER")
 	login := m.login(s, user, s.variable(ctx, "MARIADB_PASSWORD", "MYSQL_PASSWORD"))
-	tables, err := m.query(ctx, s, login, storedTables)
+	tables, err := m.query(ctx, s, login, storedTablesQuery)
 	if user == "" || err != nil {
-		return s.refused(asRoot)
+		return s.loginError(asRoot)
 	}
 	if err := m.check(ctx, s, login, tables.Stdout); err != nil {
 		return err
@@ -103,16 +103,16 @@ func (m mySQL) readAll(ctx context.Context, s Session) error {
 	return fmt.Errorf("%w as the database's root user, so only the tables that user %s can read were checked", ErrNoAccess, user)
 }
 
-// check walks the indexes of the tables that storedTables has listed, and reads their rows. A dump would fail at a broken view.
+// check walks the indexes of the tables that storedTablesQuery has listed, and reads their rows. A dump would fail at a broken view.
 func (m mySQL) check(ctx context.Context, s Session, login Command, listed string) error {
 	const atOnce = 100 // their names must fit into one argument
 	for some := range slices.Chunk(quotedTables(listed), atOnce) {
 		res, err := m.query(ctx, s, login, fmt.Sprintf("CHECK TABLE %[1]s; CHECKSUM TABLE %[1]s EXTENDED", strings.Join(some, ", ")))
-		if finding := firstFinding(res.Stdout); finding != "" {
+		if finding := firstCheckError(res.Stdout); finding != "" {
 			return fmt.Errorf("%s: %s", damagedTable, finding)
 		}
-		if err != nil && mentions(res.Stderr, "denied") {
-			return s.refused(err)
+		if err != nil && containsAnyFold(res.Stderr, "denied") {
+			return s.loginError(err)
 		} else if err != nil {
 			return err
 		}
@@ -133,14 +133,14 @@ func quotedTables(listed string) (tables []string) {
 	return tables
 }
 
-// firstFinding returns a row of CHECK TABLE with an error, or one of CHECKSUM TABLE without a sum.
-func firstFinding(rows string) string {
+// firstCheckError returns a row of CHECK TABLE with an error, or one of CHECKSUM TABLE without a sum.
+func firstCheckError(rows string) string {
 	for row := range strings.SplitSeq(rows, "\n") {
 		switch f := strings.Split(row, "\t"); {
-		case len(f) == 4 && strings.EqualFold(f[2], "error") && !mentions(f[3], "upgrade required", "rebuild required"):
-			return brief(f[0] + ": " + f[3])
+		case len(f) == 4 && strings.EqualFold(f[2], "error") && !containsAnyFold(f[3], "upgrade required", "rebuild required"):
+			return truncateOutput(f[0] + ": " + f[3])
 		case len(f) == 2 && f[1] == "NULL":
-			return brief(f[0] + " cannot be read")
+			return truncateOutput(f[0] + " cannot be read")
 		}
 	}
 	return ""

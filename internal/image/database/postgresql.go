@@ -28,12 +28,12 @@ func (postgreSQL) damageSigns() []string {
 const damagedRelation = "a table or an index is damaged"
 
 func (postgreSQL) whyUnopenable(s Server, files Files) string {
-	image := seriesOf(s.env["PG_MAJOR"])
+	image := parseSeries(s.env["PG_MAJOR"])
 	if convertsItself := s.env["PGTARGET"] != ""; !image.known() || convertsItself { // as pgautoupgrade does
 		return ""
 	}
 	for _, dir := range append([]string{s.DataDir}, dirsOfOtherMajors(s.DataDir, image)...) {
-		switch data := seriesOf(files(path.Join(dir, "PG_VERSION"))); {
+		switch data := parseSeries(files(path.Join(dir, "PG_VERSION"))); {
 		case data == image:
 			return ""
 		case data.known():
@@ -44,7 +44,7 @@ func (postgreSQL) whyUnopenable(s Server, files Files) string {
 }
 
 // dirsOfOtherMajors returns where the data may be if an image has a directory for each major version, as those since 18 do.
-func dirsOfOtherMajors(dataDir string, image series) []string {
+func dirsOfOtherMajors(dataDir string, image releaseSeries) []string {
 	const within = 10 // major versions
 	top, versioned := strings.CutSuffix(dataDir, "/"+image.String()+"/docker")
 	if !versioned {
@@ -57,7 +57,7 @@ func dirsOfOtherMajors(dataDir string, image series) []string {
 	return dirs
 }
 
-// logins returns the ways in for the superuser that the entry point has made: the socket, and TCP.
+// logins returns two ways to log in as the superuser that the entry point has created: by socket, and by TCP.
 func (postgreSQL) logins(ctx context.Context, s Session) []Command {
 	env := []string{"PGPORT=" + s.port(), "PGOPTIONS=-c statement_timeout=0",
 		"PGUSER=" + cmp.Or(s.variable(ctx, "POSTGRES_USER"), "postgres"),
@@ -84,7 +84,7 @@ func (p postgreSQL) ping(ctx context.Context, s Session) Answer {
 	return Silent
 }
 
-func (postgreSQL) flush(context.Context, Session) error { return nil } // commits are in its WAL
+func (postgreSQL) flush(context.Context, Session) error { return nil } // nothing to flush, because commits are in the WAL
 
 func (p postgreSQL) logIn(ctx context.Context, s Session) (_ Command, failed error) {
 	for _, login := range p.logins(ctx, s) {
@@ -95,11 +95,11 @@ func (p postgreSQL) logIn(ctx context.Context, s Session) (_ Command, failed err
 		}
 		failed = cmp.Or(failed, err, errors.New("POSTGRES_USER is no superuser"))
 	}
-	return Command{}, s.refused(failed)
+	return Command{}, s.loginError(failed)
 }
 
-// readAll dumps all rows. A dump reads no index, so two more programs follow. Those need a right and an extension that may be
-// missing, and so only their findings count.
+// readAll dumps all rows. A dump reads no index, so pg_basebackup and pg_amcheck follow. They need a privilege and an extension that may be missing,
+// so their errors count only if they report damage.
 func (p postgreSQL) readAll(ctx context.Context, s Session) error {
 	login, err := p.logIn(ctx, s)
 	if err != nil {
@@ -107,8 +107,8 @@ func (p postgreSQL) readAll(ctx context.Context, s Session) error {
 	}
 	quiet := login
 	quiet.Discard = true
-	if res, err := s.run(ctx, quiet, "pg_dumpall"); err != nil && mentions(res.Stderr, "max_locks_per_transaction", "pg_hba.conf") {
-		return s.refused(err)
+	if res, err := s.run(ctx, quiet, "pg_dumpall"); err != nil && containsAnyFold(res.Stderr, "max_locks_per_transaction", "pg_hba.conf") {
+		return s.loginError(err)
 	} else if err != nil {
 		return err
 	}
@@ -117,7 +117,7 @@ func (p postgreSQL) readAll(ctx context.Context, s Session) error {
 		return err
 	}
 	const foundDamage = 2 // the exit status of pg_amcheck
-	if res, err := s.run(ctx, login.with("--all", "--install-missing"), "pg_amcheck"); res.Code == foundDamage && !mentions(res.Stdout, "server closed", "out of memory") {
+	if res, err := s.run(ctx, login.with("--all", "--install-missing"), "pg_amcheck"); res.Code == foundDamage && !containsAnyFold(res.Stdout, "server closed", "out of memory") {
 		return fmt.Errorf("%s: %w", damagedRelation, err)
 	}
 	return nil

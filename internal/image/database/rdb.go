@@ -21,37 +21,37 @@ type rdbSupport struct {
 }
 
 func rdbSupportOf(env map[string]string) rdbSupport {
-	if valkey := seriesOf(env["VALKEY_VERSION"]); valkey.known() {
+	if valkey := parseSeries(env["VALKEY_VERSION"]); valkey.known() {
 		return rdbSupport{isValkey: true, newest: newestOfValkey(valkey)}
 	}
 	// The official images of Redis 8.0 to 8.4 have their version only in the name of the archive that they were built from.
-	version := seriesOf(cmp.Or(env["REDIS_VERSION"], path.Base(env["REDIS_DOWNLOAD_URL"])))
+	version := parseSeries(cmp.Or(env["REDIS_VERSION"], path.Base(env["REDIS_DOWNLOAD_URL"])))
 	return rdbSupport{isRedis: version.known(), newest: newestOfRedis(version)}
 }
 
-func newestOfValkey(version series) int {
+func newestOfValkey(version releaseSeries) int {
 	switch {
-	case version.before(series{9, 0}):
+	case version.before(releaseSeries{9, 0}):
 		return lastSharedRDB
-	case version.before(series{9, 2}):
+	case version.before(releaseSeries{9, 2}):
 		return firstValkeyRDB
 	}
 	return 0
 }
 
-func newestOfRedis(version series) int {
+func newestOfRedis(version releaseSeries) int {
 	switch {
-	case version.before(series{7, 0}):
+	case version.before(releaseSeries{7, 0}):
 		return 9
-	case version.before(series{7, 2}):
+	case version.before(releaseSeries{7, 2}):
 		return 10
-	case version.before(series{7, 4}):
+	case version.before(releaseSeries{7, 4}):
 		return lastSharedRDB
-	case version.before(series{8, 6}):
+	case version.before(releaseSeries{8, 6}):
 		return 12
-	case version.before(series{8, 8}):
+	case version.before(releaseSeries{8, 8}):
 		return 13
-	case version.before(series{8, 10}):
+	case version.before(releaseSeries{8, 10}):
 		return 14
 	}
 	return 0

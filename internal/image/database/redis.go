@@ -26,14 +26,14 @@ func (redis) damageSigns() []string {
 }
 
 var (
-	rdbHeader   = regexp.MustCompile(`^(?:REDIS(\d{4})|VALKEY(\d{3}))`)
-	baseOfLog   = regexp.MustCompile(`(?m)^file (\S+) .*type b`)
-	requirePass = regexp.MustCompile(`(?m)^\s*requirepass\s+["']?(.*?)["']?\s*$`)
+	rdbHeader      = regexp.MustCompile(`^(?:REDIS(\d{4})|VALKEY(\d{3}))`)
+	aofBasePattern = regexp.MustCompile(`(?m)^file (\S+) .*type b`)
+	requirePass    = regexp.MustCompile(`(?m)^\s*requirepass\s+["']?(.*?)["']?\s*$`)
 )
 
 func (redis) whyUnopenable(s Server, files Files) string {
 	name := cmp.Or(s.option("--dbfilename"), "dump.rdb")
-	if base := baseOfLog.FindStringSubmatch(files(path.Join(s.DataDir, "appendonlydir/appendonly.aof.manifest"))); base != nil && s.option("--appendonly") == "yes" {
+	if base := aofBasePattern.FindStringSubmatch(files(path.Join(s.DataDir, "appendonlydir/appendonly.aof.manifest"))); base != nil && s.option("--appendonly") == "yes" {
 		name = path.Join("appendonlydir", base[1])
 	}
 	header := rdbHeader.FindStringSubmatch(files(path.Join(s.DataDir, name)))
@@ -53,8 +53,8 @@ func (redis) ask(ctx context.Context, s Session, login Command, words ...string)
 	return strings.TrimSpace(res.Stdout), err
 }
 
-// greet returns a login, and the reply to its PING.
-func (r redis) greet(ctx context.Context, s Session) (login Command, reply string, err error) {
+// pingWithLogin returns a login, and the reply to its PING.
+func (r redis) pingWithLogin(ctx context.Context, s Session) (login Command, reply string, err error) {
 	switch socket := s.option("--unixsocket"); {
 	case socket != "":
 		login.Argv = []string{"-s", socket}
@@ -82,15 +82,15 @@ func (redis) password(ctx context.Context, s Session) string {
 }
 
 func (r redis) logIn(ctx context.Context, s Session) (Command, error) {
-	login, reply, err := r.greet(ctx, s)
+	login, reply, err := r.pingWithLogin(ctx, s)
 	if err != nil || reply != "PONG" {
-		return login, s.refused(cmp.Or(err, errors.New(brief(reply))))
+		return login, s.loginError(cmp.Or(err, errors.New(truncateOutput(reply))))
 	}
 	return login, nil
 }
 
 func (r redis) ping(ctx context.Context, s Session) Answer {
-	switch _, reply, err := r.greet(ctx, s); {
+	switch _, reply, err := r.pingWithLogin(ctx, s); {
 	case errors.Is(err, ErrNoAccess):
 		return Unknown
 	case strings.HasPrefix(reply, "LOADING"):
@@ -101,7 +101,7 @@ func (r redis) ping(ctx context.Context, s Session) Answer {
 	return Serving
 }
 
-// readAll need only ask: a server that answers has loaded all its data.
+// readAll only logs in, because a Redis server that answers has loaded all its data.
 func (r redis) readAll(ctx context.Context, s Session) error {
 	_, err := r.logIn(ctx, s)
 	return err
@@ -121,8 +121,8 @@ func (r redis) flush(ctx context.Context, s Session) error {
 	if reply, err := r.ask(ctx, s, login, "CONFIG", "GET", "save"); err != nil || reply == noSavePoints {
 		return err
 	}
-	if reply, err := r.ask(ctx, s, login, "BGSAVE"); !mentions(reply, "saving started", "save already in progress") {
-		return cmp.Or(err, errors.New("BGSAVE: "+brief(reply)))
+	if reply, err := r.ask(ctx, s, login, "BGSAVE"); !containsAnyFold(reply, "saving started", "save already in progress") {
+		return cmp.Or(err, errors.New("BGSAVE: "+truncateOutput(reply)))
 	}
 	if facts, err = r.awaitSaved(ctx, s, login); err == nil && !slices.Contains(facts, "rdb_last_bgsave_status:ok") {
 		err = errors.New("BGSAVE has failed; see the service's log for the reason")
@@ -132,7 +132,7 @@ func (r redis) flush(ctx context.Context, s Session) error {
 
 // awaitSaved returns the lines of INFO once no save is under way.
 func (r redis) awaitSaved(ctx context.Context, s Session, login Command) ([]string, error) {
-	for ; ctx.Err() == nil; wait.For(ctx, pollEvery) {
+	for ; ctx.Err() == nil; wait.For(ctx, pollInterval) {
 		reply, err := r.ask(ctx, s, login, "INFO", "persistence")
 		if facts := strings.Fields(reply); err != nil || !slices.Contains(facts, "rdb_bgsave_in_progress:1") {
 			return facts, err

@@ -1,8 +1,8 @@
-// Package database knows the database servers that people run from images: how to recognise one, whether it can open the data
-// that are there, and what to ask it with its own programs. It does no I/O: callers bring a Console, or Files.
+// Package database handles database servers that users run from container images: it recognises them, checks that they can open the existing data,
+// and queries them with their own client programs. It does no I/O: callers supply a Console or Files.
 //
-// An image is somebody else's, and may be set up in ways that nothing here foresees. So only a clear sign counts against
-// its data. In doubt the answer is ErrNoAccess, and callers treat the data as plain files.
+// An image may be set up in unforeseen ways, so only clear evidence marks its data as bad. In doubt the result is ErrNoAccess, and callers treat the
+// data as plain files.
 package database
 
 import (
@@ -18,7 +18,7 @@ import (
 
 // Program is what a service runs, with the defaults of its image.
 type Program struct {
-	Named      state.Engine // by the model
+	Named      state.Engine // the engine that the model names, if any
 	Entrypoint []string
 	Command    []string
 	Default    []string // the image's own command
@@ -30,8 +30,8 @@ type Program struct {
 // Server is a database server in an image.
 type Server struct {
 	Engine  state.Engine
-	DataDir string     // as it sees it
-	Volume  state.Bind // that has DataDir
+	DataDir string     // the path inside the container
+	Volume  state.Bind // the volume that contains DataDir
 
 	scripted bool // a shell runs args
 	args     []string
@@ -57,7 +57,7 @@ var engines = map[state.Engine]engine{state.EnginePostgreSQL: postgreSQL{}, stat
 
 // Recognise returns the server of a program whose command starts one, and whose data lie in a volume. A named one needs only a volume.
 func Recognise(p Program) (s Server, ok bool) {
-	words := p.words()
+	words := p.effectiveCommand()
 	s = Server{Engine: p.Named, scripted: len(p.Command) > 0 && isShell(p.Command[0]), args: words, env: p.Env, dir: p.Dir}
 	if s.Engine == "" && len(words) > 0 && !slices.Contains(words, "--sentinel") {
 		s.Engine = EngineOf(words[0])
@@ -112,8 +112,8 @@ func VolumeAt(volumes []state.Bind, at string) (index int, below string) {
 	return index, below
 }
 
-// words returns the command as the entry point will run it.
-func (p Program) words() []string {
+// effectiveCommand returns the command as the entry point will run it.
+func (p Program) effectiveCommand() []string {
 	words := p.Command
 	if len(p.Entrypoint) > 0 && (EngineOf(p.Entrypoint[0]) != "" || isShell(p.Entrypoint[0]) && slices.Contains(p.Entrypoint, "-c")) {
 		words = slices.Concat(p.Entrypoint, words)
@@ -136,13 +136,13 @@ func isShell(program string) bool {
 
 func isConfigFile(word string) bool { return strings.HasSuffix(word, ".conf") }
 
-const maxScript = 16 << 10 // bytes
+const maxScriptBytes = 16 << 10
 
 var shellWord = regexp.MustCompile(`"[^"]*"|'[^']*'|&&|[;\n]|[^\s;]+`)
 
 // lastCommand returns the words with which a simple shell script ends. It knows variables, and quotes around whole words.
 func lastCommand(script string, env map[string]string) (words []string) {
-	if len(script) > maxScript {
+	if len(script) > maxScriptBytes {
 		return nil
 	}
 	for _, word := range shellWord.FindAllString(strings.ReplaceAll(strings.TrimRight(script, "; \t\n"), "\\\n", " "), -1) {
@@ -175,10 +175,10 @@ func (s Server) option(names ...string) (value string) {
 
 // ShowsDamage reports whether the output of the server or its programs says that data are damaged.
 func (s Server) ShowsDamage(output string) bool {
-	return mentions(output, engines[s.Engine].damageSigns()...)
+	return containsAnyFold(output, engines[s.Engine].damageSigns()...)
 }
 
-func mentions(text string, signs ...string) bool {
+func containsAnyFold(text string, signs ...string) bool {
 	text = strings.ToLower(text)
 	return slices.ContainsFunc(signs, func(sign string) bool { return strings.Contains(text, sign) })
 }

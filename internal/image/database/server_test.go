@@ -152,7 +152,7 @@ func FuzzForeignText(f *testing.F) {
 		if s, ok := Recognise(official("postgres", "", strings.Split(script, " ")...)); ok {
 			_, _ = s.PostgreSQLSettings()
 		}
-		_ = firstFinding(text)
+		_ = firstCheckError(text)
 		for _, table := range quotedTables(text) {
 			if strings.Count(table, "`")%2 != 0 {
 				t.Errorf("%q has an open quote", table)

@@ -13,10 +13,10 @@ import (
 	"github.com/isonomia-mesh/isonomia/internal/wait"
 )
 
-// ErrNoAccess says that a program or a login is missing. It says nothing about the data.
+// ErrNoAccess means that a client program or a login is missing. It does not mean that the data is damaged.
 var ErrNoAccess = errors.New("no access")
 
-const pollEvery = 200 * time.Millisecond
+const pollInterval = 200 * time.Millisecond
 
 // Command is a program of the image. Passwords go into Env.
 type Command struct {
@@ -33,17 +33,17 @@ type Result struct {
 // Console runs a command beside the server. An error means that it could not be run.
 type Console func(context.Context, Command) (Result, error)
 
-// Session asks a running server.
+// Session queries a running database server through its image's client programs.
 type Session struct {
 	Server
 	Console Console
 	Ports   []int // on which it listens, as far as that is known
 }
 
-// Answer is what a server says to a client.
+// Answer is the result of Ping.
 type Answer int
 
-// Answers.
+// The possible results of Ping.
 const (
 	Unknown  Answer = iota // the image has no program to ask with
 	Silent                 // no connection
@@ -60,7 +60,7 @@ func (s Session) Flush(ctx context.Context) error { return engines[s.Engine].flu
 // ReadAll has the server read all its data. It may change them, so it is only for a scratch server.
 func (s Session) ReadAll(ctx context.Context) error {
 	for s.Ping(ctx) == Starting && ctx.Err() == nil {
-		wait.For(ctx, pollEvery)
+		wait.For(ctx, pollInterval)
 	}
 	if err := engines[s.Engine].readAll(ctx, s); ctx.Err() == nil {
 		return err
@@ -84,15 +84,15 @@ func (s Session) run(ctx context.Context, c Command, programs ...string) (res Re
 			continue
 		}
 		if res.Code != 0 {
-			err = fmt.Errorf("%s: exit status %d: %s", program, res.Code, brief(res.Stderr+" "+res.Stdout))
+			err = fmt.Errorf("%s: exit status %d: %s", program, res.Code, truncateOutput(res.Stderr+" "+res.Stdout))
 		}
 		return res, err
 	}
 	return Result{}, fmt.Errorf("%w: %w", ErrNoAccess, err)
 }
 
-// refused returns the error for a server that took no login. Damage can be the reason for that, too.
-func (s Session) refused(err error) error {
+// loginError returns the error for a server that took no login. Damage can be the reason for that, too.
+func (s Session) loginError(err error) error {
 	if errors.Is(err, ErrNoAccess) || s.ShowsDamage(err.Error()) {
 		return err
 	}
@@ -113,7 +113,7 @@ func (s Session) file(ctx context.Context, name string) string {
 	if name == "" {
 		return ""
 	}
-	res, _ := s.run(ctx, Command{Argv: []string{"--", name}}, "cat") // without it the login fails, and says so
+	res, _ := s.run(ctx, Command{Argv: []string{"--", name}}, "cat") // on an error the login fails later, which is reported
 	return strings.TrimRight(res.Stdout, "\n")
 }
 
@@ -123,7 +123,7 @@ func (c Command) with(args ...string) Command {
 	return c
 }
 
-func brief(output string) string {
-	const most = 1000 // bytes
+func truncateOutput(output string) string {
+	const most = 1000
 	return strings.Join(strings.Fields(strings.ToValidUTF8(output[:min(len(output), most)], "")), " ")
 }

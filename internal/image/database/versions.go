@@ -6,7 +6,7 @@ import (
 	"strconv"
 )
 
-// Files returns the beginning of a file in a volume, by the path at which the server would see it; "" if there is none.
+// Files returns the beginning of a file in a volume, given the path at which the server would see it. It returns "" for a missing file.
 type Files func(path string) string
 
 // CheckData returns an error if the server is known not to open the data. Its version is in the variables of the official images.
@@ -19,12 +19,12 @@ func (s Server) CheckData(files Files) error {
 		`If the image converts the data itself, write database = "none" (in a Compose file, x-isonomia: {database: none})`, why)
 }
 
-// series is the first two numbers of a version. The zero value is unknown.
-type series struct{ major, minor int }
+// releaseSeries is the first two numbers of a version. The zero value is unknown.
+type releaseSeries struct{ major, minor int }
 
 var seriesPattern = regexp.MustCompile(`^(?:\d:)?(\d{1,3})(?:\.(\d{1,3}))?`) // Debian's versions begin with an epoch
 
-func seriesOf(version string) (s series) {
+func parseSeries(version string) (s releaseSeries) {
 	if found := seriesPattern.FindStringSubmatch(version); found != nil {
 		s.major, _ = strconv.Atoi(found[1])
 		s.minor, _ = strconv.Atoi(found[2])
@@ -32,13 +32,13 @@ func seriesOf(version string) (s series) {
 	return s
 }
 
-func (s series) known() bool { return s.major > 0 }
+func (s releaseSeries) known() bool { return s.major > 0 }
 
-func (s series) before(other series) bool {
+func (s releaseSeries) before(other releaseSeries) bool {
 	return s.known() && (s.major < other.major || s.major == other.major && s.minor < other.minor)
 }
 
-func (s series) String() string {
+func (s releaseSeries) String() string {
 	if s.minor == 0 {
 		return strconv.Itoa(s.major)
 	}

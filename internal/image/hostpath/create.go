@@ -102,7 +102,7 @@ func (c *Creator) openParent(path string) (parent int, missing []string, err err
 	return parent, missing, nil
 }
 
-// checkMissing judges a path of which top is the first directory that is missing.
+// checkMissing returns an error if a missing path must not be created. top is its first missing directory.
 func (c *Creator) checkMissing(path, top string) error {
 	if !IsWithin(filepath.Dir(top), c.Allowed) {
 		return errors.New("the directory that the node allows does not exist either")
@@ -154,7 +154,7 @@ func (c *Creator) Create(path string, owner Owner) error {
 		if !isNew {
 			continue
 		}
-		if err := finish(dir, owner, i == len(missing)-1); err != nil {
+		if err := chownAndSync(dir, owner, i == len(missing)-1); err != nil {
 			return fmt.Errorf("set the owner of %s: %w", path, err)
 		}
 	}
@@ -174,9 +174,9 @@ func makeDirAt(parent *os.File, name string) (dir *os.File, isNew bool, err erro
 	return os.NewFile(uintptr(fd), name), made == nil, nil
 }
 
-// finish gives the last directory of a path to its owner. A service that may write to the parent could have renamed another
+// chownAndSync gives the last directory of a path to its owner. A service that may write to the parent could have renamed another
 // directory to this name meanwhile, so one with files is left alone.
-func finish(dir *os.File, owner Owner, isLast bool) error {
+func chownAndSync(dir *os.File, owner Owner, isLast bool) error {
 	if !isLast {
 		return dir.Sync()
 	}

@@ -17,7 +17,7 @@ import (
 )
 
 var (
-	// ErrInUse means that a copy of the source would not be of one moment.
+	// ErrInUse means that the source is being written to, so a copy would not be consistent.
 	ErrInUse = errors.New("the source data is being written")
 	// ErrOwner means that no container could have the owner of a file.
 	ErrOwner = errors.New("user and group ids in a container cannot be above 65535")
@@ -27,11 +27,12 @@ var (
 type Source struct {
 	Path string
 	Skip func(rel string, isDir bool) bool // optional
-	// ForUser says that a writer does not start as root. It could not use the deploying user's own files, and so gets them.
+	// ForUser means that a service which writes the volume does not start as root. It could not use the deploying user's files, so it becomes their
+	// owner.
 	ForUser bool
 }
 
-// Survey is a source at one moment.
+// Survey is the size and fingerprint of a Source at one moment.
 type Survey struct {
 	Bytes       int64
 	Room        int64  // bytes on disk

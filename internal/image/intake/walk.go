@@ -17,7 +17,7 @@ import (
 
 type fileID struct{ device, inode uint64 }
 
-// inode is what a file's header does not say. It is zero where the system does not tell.
+// inode holds the metadata that a tar header lacks. It is zero on systems that do not provide it.
 type inode struct {
 	file          fileID
 	changed, room int64
@@ -52,7 +52,7 @@ func (s Source) walk(ctx context.Context, visit func(entry) error) error {
 	case err != nil:
 		return err
 	case info.Mode().IsRegular():
-		return w.one(entry{name: info.Name()}, info.Name(), info)
+		return w.visitEntry(entry{name: info.Name()}, info.Name(), info)
 	case !info.IsDir():
 		return errors.New("the source is neither a directory nor a file")
 	}
@@ -61,13 +61,13 @@ func (s Source) walk(ctx context.Context, visit func(entry) error) error {
 		return err
 	}
 	defer top.Close()
-	if err = w.tree(ctx, top, ".", "."); errors.Is(err, fs.ErrNotExist) {
+	if err = w.walkTree(ctx, top, ".", "."); errors.Is(err, fs.ErrNotExist) {
 		return fmt.Errorf("%w: %w", ErrInUse, err)
 	}
 	return err
 }
 
-func (w walker) tree(ctx context.Context, parent *os.Root, name, rel string) error {
+func (w walker) walkTree(ctx context.Context, parent *os.Root, name, rel string) error {
 	info, err := parent.Lstat(name)
 	if err = cmp.Or(ctx.Err(), err); err != nil {
 		return err
@@ -75,7 +75,7 @@ func (w walker) tree(ctx context.Context, parent *os.Root, name, rel string) err
 	if skipped := w.Skip != nil && rel != "." && w.Skip(rel, info.IsDir()); skipped || info.Mode()&(fs.ModeSocket|fs.ModeDevice) != 0 {
 		return nil
 	}
-	if err := w.one(entry{dir: parent, name: name}, rel, info); err != nil || !info.IsDir() {
+	if err := w.visitEntry(entry{dir: parent, name: name}, rel, info); err != nil || !info.IsDir() {
 		return err
 	}
 	dir, err := parent.OpenRoot(name)
@@ -85,7 +85,7 @@ func (w walker) tree(ctx context.Context, parent *os.Root, name, rel string) err
 	defer dir.Close()
 	names, err := namesIn(dir)
 	for _, child := range names {
-		if err := w.tree(ctx, dir, child, path.Join(rel, child)); err != nil {
+		if err := w.walkTree(ctx, dir, child, path.Join(rel, child)); err != nil {
 			return err
 		}
 	}
@@ -103,7 +103,7 @@ func namesIn(dir *os.Root) ([]string, error) {
 	return names, err
 }
 
-func (w walker) one(e entry, rel string, info fs.FileInfo) (err error) {
+func (w walker) visitEntry(e entry, rel string, info fs.FileInfo) (err error) {
 	target := ""
 	if info.Mode()&fs.ModeSymlink != 0 {
 		if target, err = e.dir.Readlink(e.name); err != nil {

@@ -133,7 +133,7 @@ func entryOf(h *tar.Header) (Entry, error) {
 	case Directory, Fifo, Absent:
 	}
 	for key, value := range h.PAXRecords {
-		if name, ok := strings.CutPrefix(key, "SCHILY.xattr."); ok && e.mayHave(name) {
+		if name, ok := strings.CutPrefix(key, "SCHILY.xattr."); ok && e.allowsXattr(name) {
 			e.Xattrs = append(e.Xattrs, Xattr{name, []byte(value)})
 		}
 	}
@@ -141,8 +141,8 @@ func entryOf(h *tar.Header) (Entry, error) {
 	return e, e.check()
 }
 
-// mayHave reports whether an extended attribute is kept. Others could steer the overlay or a security module.
-func (e Entry) mayHave(xattr string) bool {
+// allowsXattr reports whether an extended attribute is kept. Others could steer the overlay or a security module.
+func (e Entry) allowsXattr(xattr string) bool {
 	ofUser := strings.HasPrefix(xattr, "user.") && !strings.HasPrefix(xattr, "user.overlay.")
 	return e.Kind == File && xattr == "security.capability" || ofUser && (e.Kind == File || e.Kind == Directory)
 }
@@ -159,7 +159,7 @@ func (e Entry) check() error {
 		return errors.New("the entry's link target is invalid")
 	case e.Size < 0 || e.Size > MaxBytes || e.Size > 0 && e.Kind != File:
 		return errors.New("the entry's size is invalid")
-	case slices.ContainsFunc(e.Xattrs, func(x Xattr) bool { return !e.mayHave(x.Name) }):
+	case slices.ContainsFunc(e.Xattrs, func(x Xattr) bool { return !e.allowsXattr(x.Name) }):
 		return errors.New("the entry has an extended attribute that is not allowed")
 	}
 	return nil

@@ -15,8 +15,8 @@ const MaxStacked = 127
 
 // Whiteouts are names in a layer that delete files of lower layers (image-spec, layer.md).
 const (
-	whiteout = ".wh."
-	opaque   = ".wh..wh..opq" // deletes the directory's whole content
+	whiteoutPrefix = ".wh."
+	opaqueWhiteout = ".wh..wh..opq" // deletes the directory's whole content
 )
 
 const maxLinks = 40 // on the way to a file, as on Linux
@@ -41,11 +41,11 @@ type Change struct {
 // The target of a HardLink is an earlier File. So whoever creates the entries in an empty directory follows no link.
 type Diff []Change
 
-// node is a name in the merged tree. A layer copies the directories that it changes, so earlier trees stay as they were.
+// node is an entry of the merged file tree. Each layer copies the directories that it changes, so the trees of earlier layers stay unchanged.
 type node struct {
 	*Change  // hard links share it
 	children map[string]*node
-	layer    int // the last that added it, or something below it
+	layer    int // the last layer that added this entry, or something below it
 }
 
 type merger struct {
@@ -57,7 +57,7 @@ type merger struct {
 
 // Stack applies layers, the lowest first, and returns the directories of an overlay that shows the result, in the same order.
 func Stack(layers []Layer) ([]Diff, error) {
-	m := &merger{root: implied()}
+	m := &merger{root: newImplicitDir()}
 	var diffs []Diff
 	below := m.root
 	for i, l := range layers {
@@ -76,8 +76,8 @@ func Stack(layers []Layer) ([]Diff, error) {
 	return diffs, nil
 }
 
-// implied returns a directory that has no entry of its own.
-func implied() *node {
+// newImplicitDir returns a directory that has no entry of its own.
+func newImplicitDir() *node {
 	return &node{Change: &Change{Entry: Entry{Kind: Directory, Mode: 0o755}}, children: map[string]*node{}}
 }
 
@@ -110,21 +110,21 @@ func (m *merger) add(c *Change) error {
 	}
 	old := dir.children[name]
 	switch {
-	case name == opaque:
+	case name == opaqueWhiteout:
 		for name := range dir.children {
 			m.hide(dir, name)
 		}
-	case strings.HasPrefix(name, whiteout):
-		m.hide(dir, strings.TrimPrefix(name, whiteout))
+	case strings.HasPrefix(name, whiteoutPrefix):
+		m.hide(dir, strings.TrimPrefix(name, whiteoutPrefix))
 	case c.Kind == Absent:
 		delete(dir.children, name)
 	case c.Kind == HardLink:
 		return m.link(dir, name, c.Target)
 	case c.Kind == Directory:
 		if old == nil || old.Kind != Directory {
-			old = implied()
+			old = newImplicitDir()
 		}
-		dir.children[name] = m.own(old)
+		dir.children[name] = m.copyForLayer(old)
 		dir.children[name].Change = c
 	default:
 		dir.children[name] = &node{Change: c, layer: m.layer}
@@ -158,8 +158,8 @@ func (m *merger) link(dir *node, name, target string) error {
 	return nil
 }
 
-// own returns a directory that the present layer may change.
-func (m *merger) own(dir *node) *node {
+// copyForLayer returns a directory that the present layer may change.
+func (m *merger) copyForLayer(dir *node) *node {
 	if dir.layer == m.layer {
 		return dir
 	}
@@ -179,15 +179,15 @@ func (m *merger) parent(at string) (dir *node, name string, err error) {
 		return nil, "", err
 	}
 	if all := append(slices.Clip(way), name); len(strings.Join(all, "/")) > maxPath ||
-		slices.ContainsFunc(all, func(name string) bool { return len(strings.TrimPrefix(name, whiteout)) > maxName }) {
+		slices.ContainsFunc(all, func(name string) bool { return len(strings.TrimPrefix(name, whiteoutPrefix)) > maxName }) {
 		return nil, "", errLongPath
 	}
-	m.root = m.own(m.root)
+	m.root = m.copyForLayer(m.root)
 	dir = m.root
 	for _, part := range way {
 		next := dir.children[part]
 		if next == nil {
-			next = implied()
+			next = newImplicitDir()
 		}
 		if next.Kind != Directory {
 			return nil, "", fmt.Errorf("%q is a file, but the layer uses it as a directory", part)
@@ -195,7 +195,7 @@ func (m *merger) parent(at string) (dir *node, name string, err error) {
 		if next.layer != m.layer {
 			m.entries++
 		}
-		dir.children[part] = m.own(next)
+		dir.children[part] = m.copyForLayer(next)
 		dir = dir.children[part]
 	}
 	return dir, name, nil

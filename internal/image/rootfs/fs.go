@@ -21,13 +21,13 @@ type FS struct {
 	Dirs []string // the lower directories, the top one first
 }
 
-// places are the paths on disk that make up a file, or a merged directory. The first has its attributes.
-type places []string
+// layerPaths are the paths on disk that make up a file or a merged directory, top layer first. The first supplies the attributes.
+type layerPaths []string
 
 func isWhiteout(mode fs.FileMode) bool { return mode&fs.ModeCharDevice != 0 }
 
 // child looks a name up in a directory, and returns the target too if it is a symbolic link.
-func (p places) child(name string) (found places, target string, err error) {
+func (p layerPaths) child(name string) (found layerPaths, target string, err error) {
 	for _, dir := range p {
 		at := filepath.Join(dir, name)
 		info, err := os.Lstat(at)
@@ -43,9 +43,9 @@ func (p places) child(name string) (found places, target string, err error) {
 			return nil, "", syscall.ENOENT
 		case info.Mode().Type() == fs.ModeSymlink:
 			target, err = os.Readlink(at)
-			return places{at}, target, err
+			return layerPaths{at}, target, err
 		default:
-			return places{at}, "", nil
+			return layerPaths{at}, "", nil
 		}
 	}
 	if found == nil {
@@ -54,12 +54,12 @@ func (p places) child(name string) (found places, target string, err error) {
 	return found, "", err
 }
 
-func (f *FS) find(name string, follow bool) (places, error) {
+func (f *FS) find(name string, follow bool) (layerPaths, error) {
 	dir, last := path.Split(name)
 	if follow || last == "" || last == "." || last == ".." {
 		dir, last = name, ""
 	}
-	_, found, err := layer.Resolve(places(f.Dirs), dir, places.child)
+	_, found, err := layer.Resolve(layerPaths(f.Dirs), dir, layerPaths.child)
 	if err == nil && last != "" {
 		found, _, err = found.child(last)
 	}
@@ -114,7 +114,7 @@ func (f *FS) ReadDir(name string) ([]fs.DirEntry, error) {
 	return at.list()
 }
 
-func (p places) list() (all []fs.DirEntry, err error) {
+func (p layerPaths) list() (all []fs.DirEntry, err error) {
 	for _, dir := range p {
 		some, err := os.ReadDir(dir)
 		if err != nil {
@@ -149,7 +149,7 @@ type copier struct {
 	first map[uint64]string // the copy of each inode
 }
 
-func (c copier) copy(to string, from places, target string) (err error) {
+func (c copier) copy(to string, from layerPaths, target string) (err error) {
 	var st syscall.Stat_t
 	if err := syscall.Lstat(from[0], &st); err != nil {
 		return err
@@ -180,7 +180,7 @@ func (c copier) copy(to string, from places, target string) (err error) {
 
 const nobody = 65534
 
-func (c copier) directory(to string, from places) error {
+func (c copier) directory(to string, from layerPaths) error {
 	entries, err := from.list()
 	if err = cmp.Or(err, os.MkdirAll(to, 0o700)); err != nil {
 		return err

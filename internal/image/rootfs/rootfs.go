@@ -21,7 +21,7 @@ const (
 	listPrefix = ".lower-"
 )
 
-// Owners says whose the files of a layer are on disk.
+// Owners selects who owns a layer's files on disk.
 type Owners string
 
 const (
@@ -31,7 +31,7 @@ const (
 	OneOwner Owners = "one"
 )
 
-// OwnersFor returns the form of its image that an instance runs from.
+// OwnersFor returns the ownership mode in which an instance's image is unpacked.
 func OwnersFor(user string, l state.Launch) Owners {
 	if user == "root" || user == "0" || l.Container.Enabled {
 		return ImageOwners
@@ -49,10 +49,10 @@ func Open(pkg string, owners Owners) (*FS, error) {
 	if err != nil {
 		return nil, fmt.Errorf("find the layers of the image: %w", err)
 	}
-	return stacked(filepath.Dir(pkg), names), nil
+	return stackLayers(filepath.Dir(pkg), names), nil
 }
 
-func stacked(packages string, names []string) *FS {
+func stackLayers(packages string, names []string) *FS {
 	files := &FS{}
 	for _, name := range names {
 		files.Dirs = append(files.Dirs, filepath.Join(packages, layersDir, name))

@@ -213,7 +213,7 @@ func TestLayersAreSharedAndCollected(t *testing.T) {
 	r := newRig(t)
 	old := must(r.unpack(OneOwner, "file a 1", "file b 1", "file c 1"))
 	next := must(r.unpack(OneOwner, "file a 1", "file b 2", "file c 1"))
-	check(os.Mkdir(unfinished(filepath.Join(r.Dir, layersDir, "killed")), 0o700))
+	check(os.Mkdir(tempDirName(filepath.Join(r.Dir, layersDir, "killed")), 0o700))
 	want := func(n int) {
 		t.Helper()
 		check(r.Collect())

@@ -44,7 +44,7 @@ type Store struct {
 	// Size returns the bytes of the files of a package, for Room.
 	Size func(tree.ID) int64
 
-	unlisted sync.RWMutex // shared while a layer may be in no list yet
+	unlisted sync.RWMutex // read-locked while a new layer may not be in any package's list yet
 	making   locks.ByName // by layer
 }
 
@@ -91,11 +91,11 @@ func (s *Store) unpackImage(pkg fs.FS, dir string, owners Owners) error {
 	if err != nil {
 		return err
 	}
-	passwd, _ := layer.ReadFile(stacked(s.Dir, names), "etc/passwd", maxPasswd) // an image need not have one
+	passwd, _ := layer.ReadFile(stackLayers(s.Dir, names), "etc/passwd", maxPasswd) // an image need not have one
 	c.User, c.Home = image.LookupUser(string(passwd), c.RunAs)
 	config, err := json.Marshal(c)
 	if err == nil {
-		err = makeOnce(dir, func(fresh string) error {
+		err = createDirAtomically(dir, func(fresh string) error {
 			return durable.WriteFile(filepath.Join(fresh, image.ConfigFile), config, 0o444)
 		})
 	}
@@ -137,7 +137,7 @@ func (s *Store) unpackLayers(pkg fs.FS, digests []string, owners Owners) (names 
 	return names, nil
 }
 
-// unpackLayer names a directory by all that is in it, so that no image can pass its files off as those of another.
+// unpackLayer unpacks a layer into a directory named by the hash of its content, so that no image can substitute files for another's.
 func (s *Store) unpackLayer(diff layer.Diff, open func(id string) (fs.File, error)) (string, error) {
 	sum := sha256.New()
 	if err := cbor.NewEncoder(sum).Encode(diff); err != nil {
@@ -145,15 +145,15 @@ func (s *Store) unpackLayer(diff layer.Diff, open func(id string) (fs.File, erro
 	}
 	name := tree.ID(sum.Sum(nil)).String()
 	defer s.making.Lock(name)()
-	return name, makeOnce(filepath.Join(s.Dir, layersDir, name), func(fresh string) error {
-		if err := s.roomFor(diff); err != nil {
+	return name, createDirAtomically(filepath.Join(s.Dir, layersDir, name), func(fresh string) error {
+		if err := s.checkDiskSpace(diff); err != nil {
 			return err
 		}
-		return write(fresh, diff, open)
+		return writeDiff(fresh, diff, open)
 	})
 }
 
-func (s *Store) roomFor(diff layer.Diff) error {
+func (s *Store) checkDiskSpace(diff layer.Diff) error {
 	if s.Room == nil {
 		return nil
 	}
@@ -180,17 +180,17 @@ func giveToRoot(diff layer.Diff) {
 	}
 }
 
-// unfinished returns the name that a directory has while it is made or removed. snapshotstore.RemoveUnfinished knows it too.
-func unfinished(dir string) string {
+// tempDirName returns the name that a directory has while it is made or removed. snapshotstore.RemoveUnfinished knows it too.
+func tempDirName(dir string) string {
 	return filepath.Join(filepath.Dir(dir), "."+filepath.Base(dir)+".unfinished")
 }
 
-// makeOnce creates a directory by rename, unless it exists.
-func makeOnce(dir string, fill func(fresh string) error) error {
+// createDirAtomically creates a directory by rename, unless it exists.
+func createDirAtomically(dir string, fill func(fresh string) error) error {
 	if _, err := os.Lstat(dir); !errors.Is(err, fs.ErrNotExist) {
 		return err
 	}
-	fresh := unfinished(dir)
+	fresh := tempDirName(dir)
 	err := cmp.Or(os.RemoveAll(fresh), os.Mkdir(fresh, 0o755))
 	if err == nil {
 		err = fill(fresh)
@@ -204,7 +204,7 @@ func makeOnce(dir string, fill func(fresh string) error) error {
 	return durable.SyncDir(filepath.Dir(dir))
 }
 
-// Unused returns the directories of the layers that no package has, but for those in without.
+// Unused returns the directories of the layers that no package uses. The packages in without do not count as users.
 func (s *Store) Unused(without ...string) ([]string, error) {
 	layers, err := os.ReadDir(filepath.Join(s.Dir, layersDir))
 	if errors.Is(err, fs.ErrNotExist) {
@@ -241,18 +241,18 @@ func (s *Store) Collect() error {
 	defer s.unlisted.Unlock()
 	dirs, err := s.Unused()
 	for _, dir := range dirs {
-		err = errors.Join(err, remove(dir))
+		err = errors.Join(err, removeLayer(dir))
 	}
 	return err
 }
 
-// remove takes a layer's name away first, so that no image ever finds a part of it.
-func remove(dir string) error {
+// removeLayer renames a layer before it deletes it, so that no image ever finds a partly deleted layer.
+func removeLayer(dir string) error {
 	if !strings.HasPrefix(filepath.Base(dir), ".") {
-		if err := cmp.Or(os.Rename(dir, unfinished(dir)), durable.SyncDir(filepath.Dir(dir))); err != nil {
+		if err := cmp.Or(os.Rename(dir, tempDirName(dir)), durable.SyncDir(filepath.Dir(dir))); err != nil {
 			return err
 		}
-		dir = unfinished(dir)
+		dir = tempDirName(dir)
 	}
 	return os.RemoveAll(dir)
 }

@@ -17,16 +17,16 @@ import (
 	"github.com/isonomia-mesh/isonomia/internal/image/layer"
 )
 
-// syncSingly is how many entries are synced one by one. A syncfs also waits for the writes of all other programs.
-const syncSingly = 48
+// maxFilesSyncedSingly is the most entries that are fsynced one by one. Larger layers use syncfs, which also waits for other programs' writes.
+const maxFilesSyncedSingly = 48
 
-// write creates a Diff in an empty directory, durably. open returns the DataFile of a layer.
-func write(dir string, diff layer.Diff, open func(id string) (fs.File, error)) error {
+// writeDiff creates a Diff in an empty directory, durably. open returns the DataFile of a layer.
+func writeDiff(dir string, diff layer.Diff, open func(id string) (fs.File, error)) error {
 	contents := map[string]layer.Diff{}
 	for _, c := range diff {
 		if c.Size > 0 {
 			contents[c.Layer] = append(contents[c.Layer], c)
-		} else if err := create(filepath.Join(dir, c.Path), c.Entry); err != nil {
+		} else if err := createEmptyEntry(filepath.Join(dir, c.Path), c.Entry); err != nil {
 			return fmt.Errorf("%q: %w", c.Path, err)
 		}
 	}
@@ -35,7 +35,7 @@ func write(dir string, diff layer.Diff, open func(id string) (fs.File, error)) e
 		if err != nil {
 			return err
 		}
-		if err := errors.Join(fill(dir, files, data), data.Close()); err != nil {
+		if err := errors.Join(writeFileContents(dir, files, data), data.Close()); err != nil {
 			return err
 		}
 	}
@@ -50,11 +50,11 @@ func write(dir string, diff layer.Diff, open func(id string) (fs.File, error)) e
 			return fmt.Errorf("%q: %w", c.Path, err)
 		}
 	}
-	return flush(dir, diff)
+	return syncDiff(dir, diff)
 }
 
-// create makes an entry without content.
-func create(at string, e layer.Entry) error {
+// createEmptyEntry makes an entry without content.
+func createEmptyEntry(at string, e layer.Entry) error {
 	switch e.Kind {
 	case layer.Directory:
 		return os.Mkdir(at, 0o700)
@@ -66,13 +66,13 @@ func create(at string, e layer.Entry) error {
 		return unix.Mkfifo(at, 0o600)
 	case layer.Absent:
 		return unix.Mknod(at, unix.S_IFCHR, 0) // the whiteout of overlayfs; no driver has this number
-	case layer.HardLink: // after its target
+	case layer.HardLink: // created later, after its target
 	}
 	return nil
 }
 
-// fill creates the files whose contents are in one DataFile.
-func fill(dir string, files layer.Diff, data io.Reader) error {
+// writeFileContents creates the files whose contents are in one DataFile.
+func writeFileContents(dir string, files layer.Diff, data io.Reader) error {
 	slices.SortFunc(files, func(a, b layer.Change) int { return cmp.Compare(a.Offset, b.Offset) })
 	var at int64
 	for i, c := range files {
@@ -109,13 +109,13 @@ func setAttributes(at string, e layer.Entry) error {
 	return cmp.Or(err, unix.UtimesNanoAt(unix.AT_FDCWD, at, []unix.Timespec{when, when}, unix.AT_SYMLINK_NOFOLLOW))
 }
 
-func flush(dir string, diff layer.Diff) error {
+func syncDiff(dir string, diff layer.Diff) error {
 	top, err := os.Open(dir)
 	if err != nil {
 		return err
 	}
 	defer top.Close()
-	if len(diff) > syncSingly {
+	if len(diff) > maxFilesSyncedSingly {
 		return os.NewSyscallError("syncfs", unix.Syncfs(int(top.Fd())))
 	}
 	for _, c := range diff {

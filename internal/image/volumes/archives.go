@@ -14,19 +14,19 @@ import (
 // setIDBits would give a container's program the rights of an account of the machine that unpacks it.
 const setIDBits = 0o6000
 
-// Owners maps the ids in an archive to those that a state stores. None becomes an account of the machine: what is stored as 0
-// goes to the service when it is loaded.
+// Owners maps the user and group ids in an archive to the ids stored on disk. None becomes an account of the machine: files stored with id 0 are
+// given to the service when they are loaded.
 type Owners struct{ shared, container bool }
 
-// OwnersFor returns those for the state of an instance.
+// OwnersFor returns the id mapping for an instance's data.
 func OwnersFor(r state.InstanceSpec) Owners {
 	return Owners{shared: r.Container == types.Volume, container: r.Spec.Launch.Container.Enabled}
 }
 
 // Stored implements archive.OwnerMap.
 func (o Owners) Stored(id, top uint32) uint32 {
-	hasOwnVolumes := o.container && top >= IDs // it is the export of a state directory, which belongs to a service
-	switch inside := seenInside(int(id)); {
+	hasOwnVolumes := o.container && top >= IDs // the archive is the export of a service's whole data directory
+	switch inside := idInsideContainer(int(id)); {
 	case !o.shared && !hasOwnVolumes:
 		return 0
 	case inside >= 0 && inside < IDs:
@@ -35,14 +35,14 @@ func (o Owners) Stored(id, top uint32) uint32 {
 	return Unowned
 }
 
-func seenInside(id int) int {
+func idInsideContainer(id int) int {
 	if id >= DiskBase && id-DiskBase < IDs {
 		return id - DiskBase
 	}
 	return id
 }
 
-// Export passes on the tar archive that stored writes of a snapshot, with the owners that containers see.
+// Export copies a snapshot's tar archive, which the function stored writes, to w, with the owners that containers see.
 func Export(of state.Snapshot, w io.Writer, stored func(io.Writer) error) error {
 	if of.Container != types.Volume && !types.Runs(of.Type) {
 		return stored(w)
@@ -51,25 +51,25 @@ func Export(of state.Snapshot, w io.Writer, stored func(io.Writer) error) error 
 	var writing sync.WaitGroup
 	defer writing.Wait()
 	writing.Go(func() { to.CloseWithError(stored(to)) })
-	err := copyAsSeenInside(tar.NewWriter(w), tar.NewReader(from))
-	if err == nil { // stored may yet fail
+	err := copyTarWithContainerIDs(tar.NewWriter(w), tar.NewReader(from))
+	if err == nil { // drain the pipe, because stored may still fail
 		_, err = io.Copy(io.Discard, from)
 	}
 	from.CloseWithError(err)
 	return err
 }
 
-func copyAsSeenInside(w *tar.Writer, r *tar.Reader) error {
+func copyTarWithContainerIDs(w *tar.Writer, r *tar.Reader) error {
 	buffer := make([]byte, 256<<10)
 	for {
 		h, err := r.Next()
-		if err == io.EOF { // not a wrapped one, which is a failure of the writer
+		if err == io.EOF { // only a plain io.EOF; a wrapped one is a failure of the writer
 			return w.Close()
 		}
 		if err != nil {
 			return err
 		}
-		uid, gid := seenInside(h.Uid), seenInside(h.Gid)
+		uid, gid := idInsideContainer(h.Uid), idInsideContainer(h.Gid)
 		if changes := uid != h.Uid || gid != h.Gid; changes && h.Typeflag != tar.TypeDir {
 			h.Mode &^= setIDBits
 		}

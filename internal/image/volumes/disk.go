@@ -20,7 +20,7 @@ const NoteSuffix = ".new"
 // StateDir is the state directory of a service on this node. It is a Disk.
 type StateDir string
 
-// Holder returns the state directory that has a volume of the service.
+// Holder returns the data directory that contains a volume: d itself, or the shared volume's own directory.
 func (d StateDir) Holder(v state.Bind) StateDir {
 	if v.Shared == "" {
 		return d
@@ -35,7 +35,7 @@ func (d StateDir) Holder(v state.Bind) StateDir {
 // Notes returns the directory for notes about first starts, which is in no snapshot.
 func (d StateDir) Notes() string { return string(d) + ".first-start" }
 
-// Note returns the path of the note about an own volume, or for "" about the shared volume that d is.
+// Note returns the path of the first-start marker of the service's volume named own. If own is "", d itself is a shared volume.
 func (d StateDir) Note(own string) string {
 	return filepath.Join(d.Notes(), cmp.Or(own, "volume")+NoteSuffix)
 }
@@ -69,7 +69,7 @@ func (d StateDir) HasData(v state.Bind, below string, except []string) bool {
 	return has(v.Own)
 }
 
-// HasFiles reports whether anything but directories is at a path below dir, outside the skipped paths. In doubt it is.
+// HasFiles reports whether a path below dir contains anything but directories, outside the skipped paths. On a read error it returns true.
 func HasFiles(dir, below string, skipped ...string) bool {
 	root, err := os.OpenRoot(dir)
 	if err == nil {

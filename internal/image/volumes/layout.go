@@ -1,4 +1,4 @@
-// Package volumes decides which volumes the program of an image gets, and which data a change would take from it.
+// Package volumes decides which volumes a container gets, and which existing data a deployment would hide from it.
 package volumes
 
 import (
@@ -49,13 +49,13 @@ func mounts(l state.Launch) []state.Bind {
 	return binds
 }
 
-// replaces reports whether b takes the place of an image's volume. A volume further up does so too: who names it expects
-// all data below it there.
+// replaces reports whether b replaces a volume that the image declares. A volume at a parent path does too, because users expect it to hold all data
+// below it.
 func replaces(b state.Bind, declared string) bool {
 	return b.At == declared || b.IsVolume() && !b.ReadOnly && !b.NoSeed && strings.HasPrefix(declared, b.At+"/")
 }
 
-// Check refuses a volume without a directory of its own.
+// Check returns an error if two volumes would use the same directory, or one has no path.
 func Check(all []state.Bind) error {
 	first := map[string]string{}
 	for _, v := range all {

@@ -32,7 +32,7 @@ type Disk interface {
 	HasData(v state.Bind, below string, except []string) bool
 }
 
-// Orphan is data that a program would no longer see.
+// Orphan is existing volume data that a service would no longer see after a deployment.
 type Orphan struct {
 	Volume state.Bind `json:"volume"`
 	// Cover is the path of a new mount that would hide a part of Volume; "" = nothing mounts Volume any more.
@@ -41,7 +41,7 @@ type Orphan struct {
 
 // Orphans returns the data that the program sees before the change, and would miss afterwards.
 func (c Change) Orphans(d Disk) (found []Orphan) {
-	x := comparison{before: append(Locate(c.Old, d.Exists), c.OldCovers...), after: append(Locate(c.New, d.Exists), c.NewCovers...), others: c.others()}
+	x := mountComparison{before: append(Locate(c.Old, d.Exists), c.OldCovers...), after: append(Locate(c.New, d.Exists), c.NewCovers...), others: c.others()}
 	all := slices.Concat(x.before, x.after, x.others)
 	for _, old := range x.before {
 		if readsOthersData := old.Shared != "" && old.ReadOnly; readsOthersData || !old.IsVolume() {
@@ -50,7 +50,7 @@ func (c Change) Orphans(d Disk) (found []Orphan) {
 		borders := all.borders(old)
 		for i, below := range borders {
 			p := sourceOf(old, below)
-			if top, _ := x.before.resolve(path.Join(old.At, below)); top != old || x.keeps(old, p) {
+			if top, _ := x.before.resolve(path.Join(old.At, below)); top != old || x.staysVisible(old, p) {
 				continue
 			}
 			o := Orphan{Volume: old}
@@ -66,7 +66,7 @@ func (c Change) Orphans(d Disk) (found []Orphan) {
 	return found
 }
 
-func (c Change) others() (all view) {
+func (c Change) others() (all mountSet) {
 	if c.Others != nil {
 		return c.Others
 	}
@@ -76,10 +76,10 @@ func (c Change) others() (all view) {
 	return all
 }
 
-type comparison struct{ before, after, others view }
+type mountComparison struct{ before, after, others mountSet }
 
-// keeps reports whether the change is harmless for the files at p, which the program saw through the mount old.
-func (x comparison) keeps(old state.Bind, p place) bool {
+// staysVisible reports whether the files at p, which the program saw through the mount old, are still reachable after the change.
+func (x mountComparison) staysVisible(old state.Bind, p volumePath) bool {
 	if x.after.shows(old, p) {
 		return true
 	}
@@ -96,12 +96,12 @@ func (x comparison) keeps(old state.Bind, p place) bool {
 	case slices.ContainsFunc(x.after, shows):
 		return true
 	}
-	return !slices.ContainsFunc(x.after, isNewPart) && slices.ContainsFunc(x.others, contains) // it leaves them to another service
+	return !slices.ContainsFunc(x.after, isNewPart) && slices.ContainsFunc(x.others, contains) // another service still mounts the files
 }
 
 // successor returns the mount that has the directory of old afterwards: at the same path, or at a new one. If the old path
 // gets another part of the volume, that is no move.
-func (x comparison) successor(old state.Bind) (next state.Bind, ok bool) {
+func (x mountComparison) successor(old state.Bind) (next state.Bind, ok bool) {
 	for _, m := range x.after {
 		same := sourceOf(m, ".") == sourceOf(old, ".")
 		if m.At == old.At && sameVolume(m, old) {
@@ -117,15 +117,15 @@ func (x comparison) successor(old state.Bind) (next state.Bind, ok bool) {
 func sameVolume(a, b state.Bind) bool { return a.Own == b.Own && a.Shared == b.Shared }
 
 // Assumed returns the Disk for a node that cannot be asked: all old volumes are there, and full.
-func (c Change) Assumed() Disk { return assumed(c.Old) }
+func (c Change) Assumed() Disk { return assumedFullDisk(c.Old) }
 
-type assumed []state.Bind
+type assumedFullDisk []state.Bind
 
-func (a assumed) Exists(dir string) bool {
+func (a assumedFullDisk) Exists(dir string) bool {
 	return slices.ContainsFunc(a, func(v state.Bind) bool { return v.Own == dir })
 }
 
-func (assumed) HasData(state.Bind, string, []string) bool { return true }
+func (assumedFullDisk) HasData(state.Bind, string, []string) bool { return true }
 
 // Describe says what would happen to a service, and how its model can avoid that.
 func (o Orphan) Describe(service string) (problem, wayOut string) {

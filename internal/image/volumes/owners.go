@@ -14,7 +14,7 @@ const (
 // ImportedIDs maps the owners in an archive.
 type ImportedIDs struct{}
 
-// OfTop lets the first writer create files in a volume whose archive names only what is inside.
+// OfTop returns the owner of the volume's top directory if the archive has no entry for it. Unowned lets the first writer create files there.
 func (ImportedIDs) OfTop() uint32 { return Unowned }
 
 // Stored returns what a volume stores for an id. That is never an id of the machine.

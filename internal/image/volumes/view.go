@@ -8,22 +8,22 @@ import (
 	"github.com/isonomia-mesh/isonomia/model/state"
 )
 
-// view is all that is mounted for a program.
-type view []state.Bind
+// mountSet is the list of all mounts of one program.
+type mountSet []state.Bind
 
-// place is a directory or a file in a volume.
-type place struct {
+// volumePath is a directory or a file in a volume.
+type volumePath struct {
 	own, shared string
 	path        string // begins with a slash
 }
 
 // sourceOf returns the place that a mount shows at a path relative to it.
-func sourceOf(m state.Bind, below string) place {
-	return place{m.Own, m.Shared, path.Join("/", m.Subpath, below)}
+func sourceOf(m state.Bind, below string) volumePath {
+	return volumePath{m.Own, m.Shared, path.Join("/", m.Subpath, below)}
 }
 
 // within returns where p is relative to a mount, if it is in what that mounts.
-func (p place) within(m state.Bind) (below string, ok bool) {
+func (p volumePath) within(m state.Bind) (below string, ok bool) {
 	below, ok = relative(path.Join("/", m.Subpath), p.path)
 	return below, ok && m.Own == p.own && m.Shared == p.shared
 }
@@ -35,7 +35,7 @@ func relative(dir, name string) (string, bool) {
 }
 
 // resolve returns the innermost mount that has a path of the program, and what is seen there.
-func (v view) resolve(at string) (top state.Bind, seen place) {
+func (v mountSet) resolve(at string) (top state.Bind, seen volumePath) {
 	for _, m := range v {
 		if below, ok := relative(m.At, at); ok && len(m.At) > len(top.At) {
 			top, seen = m, sourceOf(m, below)
@@ -45,20 +45,19 @@ func (v view) resolve(at string) (top state.Bind, seen place) {
 }
 
 // shows reports whether the program finds p where the mount m would have it.
-func (v view) shows(m state.Bind, p place) bool {
+func (v mountSet) shows(m state.Bind, p volumePath) bool {
 	below, ok := p.within(m)
 	_, seen := v.resolve(path.Join(m.At, below))
 	return ok && seen == p
 }
 
 // has reports whether the same directory is mounted at the path of m.
-func (v view) has(m state.Bind) bool {
+func (v mountSet) has(m state.Bind) bool {
 	return slices.ContainsFunc(v, func(o state.Bind) bool { return o.At == m.At && sourceOf(o, ".") == sourceOf(m, ".") })
 }
 
-// borders returns the paths, relative to m, at which any of the mounts begins or ceases to show the files of m. All files
-// between two borders fare alike.
-func (v view) borders(m state.Bind) []string {
+// borders returns the paths, relative to m, at which any mount starts or stops showing m's files. Between two borders, all files are visible or none.
+func (v mountSet) borders(m state.Bind) []string {
 	found := map[string]bool{}
 	for _, outer := range v {
 		for _, inner := range v {

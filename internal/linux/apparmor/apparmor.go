@@ -49,8 +49,8 @@ func profileOf(dir string) (name string, unconfined bool) {
 	return name, name == "unconfined" || mode == "unconfined)"
 }
 
-// request writes a command to an attribute of the calling thread.
-func request(file, command, profile string) error {
+// writeThreadAttribute writes a command to an attribute of the calling thread.
+func writeThreadAttribute(file, command, profile string) error {
 	f, err := os.OpenFile(filepath.Join(thisThread, file), os.O_WRONLY, 0)
 	if err != nil {
 		return err
@@ -59,7 +59,9 @@ func request(file, command, profile string) error {
 	return errors.Join(err, f.Close())
 }
 
-func changeProfile(name string) error { return request(currentFile, "changeprofile", name) }
+func changeProfile(name string) error {
+	return writeThreadAttribute(currentFile, "changeprofile", name)
+}
 
 // Needed reports whether the machine's profiles can attach to the programs that the calling thread starts.
 func Needed() bool {
@@ -74,7 +76,7 @@ var loading sync.Mutex
 func Load() error {
 	loading.Lock()
 	defer loading.Unlock()
-	if !Needed() || try() == nil {
+	if !Needed() || testProfileChange() == nil {
 		return nil
 	}
 	parser, err := findParser()
@@ -88,7 +90,7 @@ func Load() error {
 	if output, err := cmd.CombinedOutput(); err != nil {
 		return fmt.Errorf("%s: %w: %s", parser, err, strings.Join(strings.Fields(string(output)), " "))
 	}
-	return try()
+	return testProfileChange()
 }
 
 func findParser() (string, error) {
@@ -100,13 +102,13 @@ func findParser() (string, error) {
 	return "", errors.New("apparmor_parser is not installed")
 }
 
-// try takes the steps of EnterAtExec on a thread that ends afterwards, because a thread on which they fail may keep the wrong profile.
-func try() error {
+// testProfileChange takes the steps of EnterAtExec on a thread that ends afterwards, because a thread on which they fail may keep the wrong profile.
+func testProfileChange() error {
 	return ownthread.Run(func() error {
 		if err := unix.Prctl(unix.PR_SET_NO_NEW_PRIVS, 1, 0, 0, 0); err != nil { // as on the keeper's forking thread
 			return os.NewSyscallError("prctl", err)
 		}
-		if err := cmp.Or(request(execFile, "exec", imageProfile), cancelExecRequest()); err != nil {
+		if err := cmp.Or(writeThreadAttribute(execFile, "exec", imageProfile), cancelExecRequest()); err != nil {
 			return fmt.Errorf("the kernel refuses a change of the profile: %w", err)
 		}
 		return nil
@@ -124,7 +126,7 @@ func cancelExecRequest() error {
 }
 
 // Usable reports whether the profile is needed and loaded.
-func Usable() bool { return Needed() && try() == nil }
+func Usable() bool { return Needed() && testProfileChange() == nil }
 
 // Enter gives the profile to the calling thread, and so to the programs that it starts. The thread must be locked, and end afterwards.
 func Enter() {
@@ -143,7 +145,7 @@ func EnterLike(process string) {
 // EnterAtExec is Enter for a locked thread that lives on: only the programs that it starts before cancel get the profile.
 // The kernel clears the parent-death signal of those programs. Check Usable first.
 func EnterAtExec() (cancel func()) {
-	if request(execFile, "exec", imageProfile) != nil {
+	if writeThreadAttribute(execFile, "exec", imageProfile) != nil {
 		return func() {}
 	}
 	return func() { _ = cancelExecRequest() } // fails only if the profiles were unloaded meanwhile

@@ -32,11 +32,11 @@ func Stall(dir, resource string, extent Extent) (time.Duration, bool) {
 
 // Throttling is how a group's own quota has held it back.
 type Throttling struct {
-	Time               time.Duration // the sum of all processors
-	Periods, Exhausted int64         // in which it has run, and run out
+	Time               time.Duration // summed over all processors
+	Periods, Exhausted int64         // quota periods in which the group ran, and in which it used up its quota
 }
 
-// Throttled reads a group of either version.
+// Throttled returns the CPU throttling counters of a cgroup v1 or v2.
 func Throttled(dir string) (t Throttling) {
 	var buf [512]byte
 	stat := procfile.Read(buf[:], dir+"/cpu.stat")

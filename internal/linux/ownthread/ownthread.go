@@ -1,4 +1,4 @@
-// Package ownthread runs code that changes its thread for good, such as by entering a namespace.
+// Package ownthread runs code that changes its OS thread permanently, such as by entering a namespace.
 package ownthread
 
 import (

@@ -27,8 +27,8 @@ func Renice(nice int) error {
 	return nil
 }
 
-// slack is how late timers of the agent and the keeper may fire; few of them are as short.
-const slack = time.Millisecond
+// timerSlack is how late the timers of the agent and the keeper may fire. Few of their timers are that short.
+const timerSlack = time.Millisecond
 
 // DefaultSlack is the kernel's timer slack, which services get.
 const DefaultSlack = 50 * time.Microsecond
@@ -37,7 +37,7 @@ const DefaultSlack = 50 * time.Microsecond
 // while anything runs, which is a quarter of an idle agent's CPU time. Later threads and processes inherit the slack.
 func Slacken() error {
 	return eachThread(func(id int) error {
-		err := os.WriteFile(fmt.Sprintf("/proc/%d/timerslack_ns", id), []byte(strconv.FormatInt(slack.Nanoseconds(), 10)), 0)
+		err := os.WriteFile(fmt.Sprintf("/proc/%d/timerslack_ns", id), []byte(strconv.FormatInt(timerSlack.Nanoseconds(), 10)), 0)
 		if err != nil && !errors.Is(err, os.ErrNotExist) {
 			return fmt.Errorf("set timer slack: %w", err)
 		}

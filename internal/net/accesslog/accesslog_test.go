@@ -67,7 +67,7 @@ func TestTwoWritersShareABoundedLog(t *testing.T) {
 	if ids, _ := read(t, dir, Query{}); strings.Count(ids, "0") != 100 || strings.Count(ids, "1") != 100 {
 		t.Errorf("entries: %s", ids)
 	}
-	if numbers, _ := segments(dir); len(numbers) != keptSegments || numbers[0] != 2 {
+	if numbers, _ := listSegments(dir); len(numbers) != keptSegments || numbers[0] != 2 {
 		t.Errorf("segments: %v", numbers)
 	}
 }
@@ -75,18 +75,18 @@ func TestTwoWritersShareABoundedLog(t *testing.T) {
 func TestBadDiskLosesOnlyEntries(t *testing.T) {
 	w := NewWriter(filepath.Join(os.DevNull, "log"), slog.New(slog.DiscardHandler))
 	w.flushing.Lock() // a write hangs
-	for range maxPending + 3 {
+	for range maxPendingEntries + 3 {
 		w.Add(Entry{})
 	}
 	whileSlow := w.Dropped()
 	w.flushing.Unlock()
-	if w.Flush(); whileSlow != 3 || w.Dropped() != maxPending+3 {
+	if w.Flush(); whileSlow != 3 || w.Dropped() != maxPendingEntries+3 {
 		t.Errorf("dropped %d while the disk hung, and %d after it failed", whileSlow, w.Dropped())
 	}
 }
 
 func FuzzRead(f *testing.F) {
-	f.Add([]byte("{\"system\":\"shop\"}\n\n{\"path\":\"shop\"}\n{\"sys"), int64(1<<offsetBits+3))
+	f.Add([]byte("{\"system\":\"shop\"}\n\n{\"path\":\"shop\"}\n{\"sys"), int64(1<<cursorOffsetBits+3))
 	f.Fuzz(func(t *testing.T, data []byte, after int64) {
 		dir := t.TempDir()
 		os.WriteFile(segmentPath(dir, 1), data, 0o600)

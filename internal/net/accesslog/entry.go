@@ -38,8 +38,7 @@ type Entry struct {
 	Wait time.Duration `json:"wait,omitempty"`
 	// Occupied is how long the instance was tied up waiting for the client to send a body that the ingress did not buffer.
 	Occupied time.Duration `json:"-"`
-	// Page means that the request was a browser navigation. MayWait means that the path is configured with a long timeout, so slow responses are
-	// expected.
+	// Page means that the request was a browser navigation. MayWait means that its path has a long timeout, so slow responses are expected.
 	Page    bool `json:"-"`
 	MayWait bool `json:"-"`
 }

@@ -31,11 +31,11 @@ type Query struct {
 // Cursor is a position in the log: the segment number in the high bits, and the byte offset in the low bits.
 type Cursor int64
 
-const offsetBits = 24
+const cursorOffsetBits = 24
 
 // Read returns the newest entries that match q, in the order in which their requests ended, and a cursor for the end of the log.
 func Read(dir string, q Query) (entries []Entry, end Cursor, err error) {
-	numbers, err := segments(dir)
+	numbers, err := listSegments(dir)
 	if err != nil {
 		return nil, 0, fmt.Errorf("read the access log: %w", err)
 	}
@@ -44,7 +44,7 @@ func Read(dir string, q Query) (entries []Entry, end Cursor, err error) {
 	}
 	end = q.After
 	for _, n := range slices.Backward(numbers) {
-		start := Cursor(n) << offsetBits
+		start := Cursor(n) << cursorOffsetBits
 		from := max(start, q.After)
 		lines, written, err := readLines(dir, n, int64(from-start))
 		if errors.Is(err, fs.ErrNotExist) { // a writer has just deleted this old segment
@@ -75,7 +75,7 @@ func readLines(dir string, n int, offset int64) ([]byte, time.Time, error) {
 	if err != nil {
 		return nil, time.Time{}, err
 	}
-	data := make([]byte, max(0, min(info.Size(), 1<<offsetBits-1)-offset))
+	data := make([]byte, max(0, min(info.Size(), 1<<cursorOffsetBits-1)-offset))
 	if _, err := f.ReadAt(data, offset); err != nil && err != io.EOF {
 		return nil, time.Time{}, err
 	}

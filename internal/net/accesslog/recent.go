@@ -92,7 +92,6 @@ func isStaticFile(name string) bool {
 	return false
 }
 
-// unansweredTally returns the Tally for one request that got no response in time.
 func unansweredTally(w Waiter) health.Tally {
 	if w.IsPage() {
 		return health.Tally{Unanswered: 1, HungPages: 1}

@@ -22,7 +22,7 @@ func segmentPath(dir string, n int) string {
 }
 
 // listSegments returns the numbers of the log's segment files, oldest first.
-func segments(dir string) ([]int, error) {
+func listSegments(dir string) ([]int, error) {
 	files, err := os.ReadDir(dir)
 	if errors.Is(err, fs.ErrNotExist) {
 		return nil, nil

@@ -23,8 +23,7 @@ type SiteStats struct {
 	ResponseBytes uint64    `json:"response_bytes"`
 	Retries       uint64    `json:"retries"`
 	Abandoned     uint64    `json:"abandoned,omitempty"` // see Entry.IsAbandoned
-	// Latency is a non-cumulative histogram of the time until the response began. LatencyBounds has the buckets' upper bounds; the last bucket is
-	// unbounded.
+	// Latency is a non-cumulative histogram of the time until the response began. Its buckets end at LatencyBounds; the last is unbounded.
 	Latency    [len(LatencyBounds) + 1]uint64 `json:"latency"`
 	LatencySum time.Duration                  `json:"latency_sum"`
 }

@@ -13,10 +13,10 @@ import (
 )
 
 const (
-	flushDelay    = 100 * time.Millisecond
-	maxPending    = 8192 // entries that may wait to be written
-	batchBytes    = 256 << 10
-	maxFieldBytes = 1024 // longer client-supplied fields are truncated
+	flushDelay        = 100 * time.Millisecond
+	maxPendingEntries = 8192 // entries that may wait to be written
+	batchBytes        = 256 << 10
+	maxText           = 1024 // longer client-supplied fields are truncated
 )
 
 // Writer appends entries to a log. While it is idle, it has no goroutine and no open file.
@@ -40,8 +40,8 @@ func NewWriter(dir string, log *slog.Logger) *Writer { return &Writer{dir: dir, 
 // Add queues an entry for writing. It never blocks on the disk: if the queue is full, it drops the entry.
 func (w *Writer) Add(e Entry) {
 	for _, text := range [...]*string{&e.ID, &e.Method, &e.Host, &e.Path, &e.UserAgent} {
-		if len(*text) > maxFieldBytes {
-			*text = (*text)[:maxFieldBytes] + "..."
+		if len(*text) > maxText {
+			*text = (*text)[:maxText] + "..."
 		}
 	}
 	w.mu.Lock()
@@ -49,9 +49,9 @@ func (w *Writer) Add(e Entry) {
 	switch len(w.pending) {
 	case 0:
 		time.AfterFunc(flushDelay, w.Flush)
-	case maxPending / 8:
+	case maxPendingEntries / 8:
 		go w.Flush()
-	case maxPending:
+	case maxPendingEntries:
 		w.dropped.Add(1)
 		return
 	}
@@ -110,7 +110,7 @@ func appendLines(dir string, lines []byte) error {
 
 // currentSegment returns the segment file to append to. When it starts a new segment, it deletes the oldest ones.
 func currentSegment(dir string) (path string, size int64, err error) {
-	numbers, err := segments(dir)
+	numbers, err := listSegments(dir)
 	if err != nil {
 		return "", 0, err
 	}

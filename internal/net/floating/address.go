@@ -21,8 +21,7 @@ const (
 	// An address counts as free once this many ARP or NDP queries in a row get no answer.
 	unansweredQueriesNeeded = 2
 	queryTimeout            = 200 * time.Millisecond
-	// The first pause is long enough for another node to release the address on request. An unrelated machine that keeps it is queried less and less
-	// often.
+	// The first pause lets another node release the address on request. An unrelated machine that keeps the address is queried less and less often.
 	minQueryPause, maxQueryPause = 50 * time.Millisecond, 2 * time.Second
 	// yieldPeriod is how long a node stays quiet after releasing the address, so that the requesting node can take it.
 	yieldPeriod = 3 * time.Second

@@ -21,8 +21,7 @@ const claimFreshness = 3 * time.Second
 type Claims struct {
 	Epoch uint64 `json:"epoch"`
 	Index uint64 `json:"index"`
-	// Current means that the agent is in contact with a leader. Otherwise the claims may be outdated, and the node yields an address to any other
-	// claimant.
+	// Current means that the agent is in contact with a leader. Otherwise the claims may be outdated, and the node yields to any other claimant.
 	Current   bool            `json:"current,omitempty"`
 	Addresses []serving.Claim `json:"addresses,omitempty"`
 }

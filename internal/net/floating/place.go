@@ -79,7 +79,6 @@ func wasAddedByKeeper(a netlink.Addr) bool {
 	return ones == bits && a.Flags&unix.IFA_F_DEPRECATED != 0 && a.ValidLft <= int(addressLifetime/time.Second)
 }
 
-// onLinkInterfaceIndex returns the index of the interface that reaches ip without a router.
 func onLinkInterfaceIndex(ip netip.Addr, family int) (int, error) {
 	routes, err := netlink.RouteList(nil, family)
 	if err != nil && !errors.Is(err, netlink.ErrDumpInterrupted) {

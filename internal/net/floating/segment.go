@@ -28,7 +28,6 @@ type neighbourMessage struct {
 	err         error  // reading has failed, and no more messages will come
 }
 
-// messageListener delivers the received ARP or NDP messages on a channel.
 type messageListener struct {
 	messages chan neighbourMessage
 	closed   chan struct{}
@@ -131,8 +130,7 @@ func (s arpProtocol) close() {
 	_ = s.client.Close()
 }
 
-// ndpProtocol implements neighbourProtocol for IPv6. A release request is a neighbour solicitation with a nonce, as in duplicate address detection
-// (RFC 7527).
+// ndpProtocol implements neighbourProtocol for IPv6. A release request is a neighbour solicitation with a nonce (RFC 7527).
 type ndpProtocol struct {
 	messageListener
 	conn     *ndp.Conn

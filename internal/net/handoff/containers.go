@@ -30,8 +30,7 @@ type Entry struct {
 	Port      uint16   `json:"port"`
 	Datagrams bool     `json:"datagrams,omitempty"`
 
-	// Address (HOST:PORT) and Index select an instance behind a service address, instead of the fields above. Keepers of earlier releases answer with
-	// an error.
+	// Address (HOST:PORT) and Index select an instance behind a service address, instead of the fields above. Older keepers answer with an error.
 	Address string `json:"address,omitempty"`
 	Index   int    `json:"index,omitempty"`
 	// Visitor, if set, is the client IP address that the container behind Address should see as the source.
@@ -60,8 +59,7 @@ func Holds(dir, address string) bool {
 	return errors.Is(err, ErrHolds)
 }
 
-// Enter asks the keeper whose socket is in dir for the connection that e describes. The error is ECONNREFUSED only if a container runs but does not
-// listen.
+// Enter asks the keeper whose socket is in dir for a connection. The error is ECONNREFUSED only if a container runs but does not listen.
 func Enter(dir string, e Entry) (net.Conn, error) { return requestConnection(dir, e, sendTimeout) }
 
 const (
@@ -103,7 +101,6 @@ func askSender(dir string, about routing.Connection, timeout time.Duration) (rou
 	return routing.Sender(answer[1:n]), nil
 }
 
-// sendEntry sends a request to the keeper, and returns the connection on which it will answer.
 func sendEntry(dir string, e Entry, timeout time.Duration) (*net.UnixConn, error) {
 	d, err := os.Open(dir)
 	if err != nil {

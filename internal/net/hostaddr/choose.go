@@ -88,8 +88,7 @@ func (c Choice) fallbackAddress(all []Address, unsound time.Duration, loopbackWi
 	return c.IP
 }
 
-// resemblesHome reports whether a has the same interface, family and scope as Home. Scope matters because IPv6 has private and global addresses side
-// by side.
+// resemblesHome reports whether a has the interface, family and scope of Home. IPv6 has private and global addresses side by side.
 func (c Choice) resemblesHome(a Address) bool {
 	sameKind := a.IP.Is4() == c.Home.Is4() && (a.IP.Is4() || a.IP.IsPrivate() == c.Home.IsPrivate())
 	return a.IP == c.Home || sameKind && !a.Temporary && (a.Link == c.Link || c.Link == "" && a.Default)

@@ -5,8 +5,7 @@ import (
 	"strings"
 )
 
-// ForContainer returns the hosts file of a container. It is like ForImage, but the entries in own come first, and the machine's loopback entries are
-// omitted.
+// ForContainer returns a container's hosts file. It is like ForImage, but own comes first, and the machine's loopback entries are omitted.
 func (f *Files) ForContainer(system, own string) string {
 	return mergeContainerHosts(own, f.ForImage(system))
 }

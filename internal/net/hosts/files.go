@@ -29,8 +29,7 @@ const (
 	linkSuffix  = ".link"
 )
 
-// Write stores the service names for the keeper (process supervisor) of a data directory. Services started afterwards see them at once, and running
-// services soon after.
+// Write stores the service names for the keeper of a data directory. New services see them at once, and running services soon after.
 func Write(dataDir string, names []routing.Name) error {
 	text, err := json.Marshal(names)
 	if err != nil {

@@ -80,8 +80,7 @@ func (f *Files) readEvents(events *os.File, changed chan<- struct{}) {
 	}
 }
 
-// invalidate forces the source file with the given name to be re-read, or all of them for "". Stamps alone can miss two changes within one clock
-// tick.
+// invalidate forces the named source file, or all for "", to be re-read. File stamps alone can miss two changes within one clock tick.
 func (f *Files) invalidate(name string) (found bool) {
 	f.mu.Lock()
 	defer f.mu.Unlock()

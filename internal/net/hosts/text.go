@@ -12,15 +12,13 @@ import (
 // Precedence says which entry wins if the machine's hosts file and a service have the same name.
 type Precedence int
 
-// Processes use MachineFirst, because they were configured for their machine. Images use ServicesFirst, because they were built for a container
-// network.
+// Processes use MachineFirst, because they were configured for their machine. Images, built for a container network, use ServicesFirst.
 const (
 	MachineFirst Precedence = iota
 	ServicesFirst
 )
 
-// Compose merges the machine's hosts file with the service names of a system. Each name gets only one of the two meanings, because resolvers return
-// all matches.
+// Compose merges the machine's hosts file with a system's service names. Each name keeps only one meaning, because resolvers return all matches.
 func Compose(machine string, names []routing.Name, system string, first Precedence) string {
 	taken, given := map[string]bool{}, map[string]bool{}
 	if first == MachineFirst {
@@ -44,7 +42,6 @@ func Compose(machine string, names []routing.Name, system string, first Preceden
 	return removeNames(machine, given) + ours.String()
 }
 
-// parseLine splits a line of a hosts file into its address and names, ignoring a comment.
 func parseLine(line string) (address string, names []string) {
 	line, _, _ = strings.Cut(line, "#")
 	if fields := strings.Fields(line); len(fields) > 0 {

@@ -16,13 +16,11 @@ type Local struct {
 	Ill map[string]string
 	// Hosts has the resolved IP addresses of the nodes that are known by a DNS name.
 	Hosts map[string][]netip.Addr
-	// Ingress is the IP address on which the node's ingress listens; if invalid, it listens on all. OtherPorts means that its ports are not 80 and
-	// 443.
+	// Ingress is the IP address on which the ingress listens; if invalid, it listens on all. OtherPorts means that its ports are not 80 and 443.
 	Ingress    netip.Addr
 	OtherPorts bool
 }
 
-// serviceInstances holds all instances of one service, across all deployment generations and nodes.
 type serviceInstances struct {
 	system, name string
 	instances    []*state.Instance
@@ -165,8 +163,7 @@ func (b *tableBuilder) addName(name Name, instances []*state.Instance) {
 	}
 }
 
-// routeID returns the id of a target's route. New ids count upwards instead of filling gaps, so that a connection in flight never reaches a different
-// target.
+// routeID returns the id of a target's route. New ids count upwards, so that a connection in flight never reaches a different target.
 func (b *tableBuilder) routeID(target Target) RouteID {
 	if route, known := b.previous[target]; known {
 		return route.ID

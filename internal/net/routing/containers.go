@@ -47,7 +47,6 @@ func SlotAt(front int, at netip.Addr) (_ Slot, port uint16, ok bool) {
 // hasOwnNetwork reports whether r is a container with its own network. A container on the host network is reached like a plain process.
 func hasOwnNetwork(r *state.Instance) bool { return r.Spec.Launch.Container.HasGateway() }
 
-// addAnyPort adds the route that forwards all undeclared ports of a service name to its containers.
 func (b *tableBuilder) addAnyPort(name Name, containers []*state.Instance) {
 	route := b.buildRoute(Target{System: name.System, Service: name.Service, Port: AnyPort, Node: name.Node}, containers)
 	route.Systems, route.Slot = append(Systems{name.System}, b.systemsSharingNetwork(name.System, name.Service)...), b.allocateSlot(route.Target)

@@ -12,8 +12,7 @@ import (
 // AllNames returns the names for the hosts files and the DNS resolver: service names, and public host names that resolve locally (hairpins).
 func (t Table) AllNames() []Name { return slices.Concat(t.Names, t.Hairpins) }
 
-// addHairpins makes a system's public host names resolve directly to a node. Only that system sees them, because a deployment can claim any host
-// name.
+// addHairpins makes a system's public host names resolve directly to a node. Only that system sees them, because it can claim any host name.
 func (b *tableBuilder) addHairpins() {
 	for system, sys := range b.s.Systems.Refs("") {
 		for _, in := range sys.Ingresses() {

@@ -7,8 +7,7 @@ import (
 	"github.com/isonomia-mesh/isonomia/model/state"
 )
 
-// collectNetworks records which container networks each service has joined. During a deployment, the networks of the old and the new version both
-// count.
+// collectNetworks records which container networks each service has joined. During a deployment, both the old and the new version count.
 func (b *tableBuilder) collectNetworks(services []serviceInstances) {
 	b.networks, b.members = map[string]map[string][]string{}, map[string][]string{}
 	for _, v := range services {
@@ -78,8 +77,7 @@ func (b *tableBuilder) isolatedFromImageServer(instances []*state.Instance) []st
 	return nil
 }
 
-// addCrossSystemNames makes a service's short names resolve in the other systems that share a network with it, unless a name would be ambiguous
-// there.
+// addCrossSystemNames makes a service's short names resolve in the other systems that share a network with it, unless they are ambiguous there.
 func (b *tableBuilder) addCrossSystemNames() {
 	if !slices.ContainsFunc(b.table.Names, func(n Name) bool { return len(b.systemsSharingNetwork(n.System, n.Service)) > 0 }) {
 		return

@@ -11,8 +11,7 @@ import (
 	"github.com/isonomia-mesh/isonomia/model/state"
 )
 
-// redirectClaim is one route's bid for a redirect address. During a deployment several routes may want the same address, and the highest priority
-// wins.
+// redirectClaim is one route's bid for a redirect address. During a deployment several routes may want one address; the highest priority wins.
 type redirectClaim struct {
 	Redirect
 	priority  claimPriority

@@ -5,11 +5,9 @@ import (
 	"github.com/isonomia-mesh/isonomia/model/state"
 )
 
-// Refuses reports whether connect(2) itself must fail for a route. A client with a list of hosts then tries the next host, which few clients do after
-// a reset.
+// Refuses reports whether connect(2) itself must fail for a route. A client then tries its next host, which few clients do after a reset.
 func (t Table) Refuses(r Route) bool { return r.Vacant || t.Peers[r.Node].Unreachable }
 
-// mayBeListening reports whether something may be listening on a port of an instance.
 func mayBeListening(r *state.Instance, port string) bool {
 	return r.Phase.Alive() || r.Phase == state.Lost || reconcile.Serves(*r) || r.Spec.Scopes[port] == state.PortShared
 }

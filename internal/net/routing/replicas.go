@@ -23,7 +23,6 @@ func hasReadPort(r *state.Instance) bool {
 	return types.Of(server).ReadPort
 }
 
-// serverInstancesOn returns the instances on node of the server whose data has the key component.
 func (b *tableBuilder) serverInstancesOn(component, node string) (here []*state.Instance) {
 	system, service, _ := state.SplitCustodyKey(component)
 	for _, r := range b.s.ServiceInstances(system, service) {

@@ -29,8 +29,7 @@ type Site struct {
 	Maintenance      bool           `json:"maintenance,omitempty"`
 	MaintenancePage  string         `json:"maintenance_page,omitempty"`
 	MaintenanceAllow []netip.Prefix `json:"maintenance_allow,omitempty"`
-	// AuthHeaders are the headers that any forward-auth server of the system sets. They are stripped from requests on every path, because services
-	// may trust them.
+	// AuthHeaders are set by the system's forward-auth servers. They are stripped from requests on every path, because services may trust them.
 	AuthHeaders []string `json:"auth_headers,omitempty"`
 }
 

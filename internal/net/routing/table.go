@@ -26,8 +26,7 @@ type Table struct {
 	Internal []string `json:"internal,omitempty"`
 	// Presences say which virtual addresses answer a ping. They are set only on a node that runs containers.
 	Presences []Presence `json:"presences,omitempty"`
-	// Hairpins make a system's public host names resolve, for its own services, to a node that serves them. They have real IP addresses, and no Full
-	// name.
+	// Hairpins resolve a system's public host names, for its own services, to a node that serves them. They have real addresses and no Full name.
 	Hairpins []Name `json:"hairpins,omitempty"`
 	// Mirrors has an entry for each system whose services use a mirrored disk: the id of the node that owns the disk, or "" if none does.
 	Mirrors map[string]string `json:"mirrors,omitempty"`
@@ -47,8 +46,7 @@ type Peer struct {
 	Unreachable bool `json:"unreachable,omitempty"`
 	// Published are the node's IP addresses to which the DNS records of some site point.
 	Published []netip.Addr `json:"published,omitempty"`
-	// Systems lists the systems of a dedicated worker node, which may connect only where their services may. If it is empty, the node may connect
-	// everywhere.
+	// Systems lists the systems of a dedicated worker node, which may connect only where their services may. Empty means no restriction.
 	Systems []string `json:"systems,omitempty"`
 }
 
@@ -76,8 +74,7 @@ type Route struct {
 	Upstreams []Upstream `json:"upstreams,omitempty"`
 	// Siblings has, for each node that runs several instances of the service, the sorted indexes of the instances that are serving.
 	Siblings map[string][]int `json:"siblings,omitempty"`
-	// Expected means that connections wait while no upstream accepts them. If it is false, the service is stopped or has failed, and they are
-	// refused.
+	// Expected means that connections wait while no upstream accepts them. Otherwise the service is stopped or has failed, and they are refused.
 	Expected bool `json:"expected,omitempty"`
 	// Vacant marks a route to a single node on which no instance runs or is expected.
 	Vacant bool `json:"vacant,omitempty"`
@@ -137,12 +134,10 @@ type Redirect struct {
 	// Apart has the full names of the containers that may not connect, although their system is in Systems.
 	Apart []string `json:"apart,omitempty"`
 
-	// If Slot is set, From has port 0 and stands for all undeclared ports of a container. The agent sets FrontPort to the port of the proxy's
-	// listener for that slot.
+	// If Slot is set, From has port 0 and stands for all undeclared ports of a container. FrontPort, set by the agent, is the slot's proxy port.
 	Slot      Slot   `json:"slot,omitempty"`
 	FrontPort uint16 `json:"front_port,omitempty"`
-	// Instances replaces Direct in a redirect with a Slot: it has the keys of the local containers that other containers connect to without the
-	// proxy.
+	// Instances replaces Direct in a redirect with a Slot. It has the keys of the local containers that other containers reach without the proxy.
 	Instances []string `json:"instances,omitempty"`
 }
 

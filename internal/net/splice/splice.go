@@ -62,7 +62,6 @@ func (e *End) Read(b []byte) (int, error) {
 // wasReset reports whether the connection ended with a reset. The kernel reports a reset only once: if a write got the error, reads see a plain EOF.
 func (e *End) wasReset() bool { return e.isTCPClosed() && !e.shut.Load() }
 
-// isTCPClosed reports whether the TCP connection has ended in both directions.
 func (e *End) isTCPClosed() (dead bool) {
 	e.withFD(func(fd int) {
 		info, err := unix.GetsockoptTCPInfo(fd, unix.IPPROTO_TCP, unix.TCP_INFO)
@@ -133,8 +132,7 @@ func copyDirection(ctx context.Context, to, from *End, done chan<- struct{}, oth
 	return uint64(n)
 }
 
-// PassEnd propagates the end of one direction, whose copy returned err, as a half-close or a reset. other is closed when the opposite copy has
-// returned.
+// PassEnd propagates the end of one direction, whose copy returned err, as a half-close or a reset. other is closed when the opposite copy ends.
 func PassEnd(ctx context.Context, to, from *End, err error, other <-chan struct{}) {
 	if err == nil && !from.wasReset() {
 		to.CloseWrite()

@@ -1,5 +1,4 @@
-// Package unixnet closes listeners so that their port is free at once, and identifies the process at the other end of a
-// Unix socket.
+// Package unixnet closes listeners so that their port is free at once, and identifies the process at the other end of a Unix socket.
 package unixnet
 
 import (

@@ -7,13 +7,13 @@ import (
 	"strings"
 )
 
-// command matches the commands that take --system, longer names first. A test in cli compares it with the real ones.
-var command = regexp.MustCompile(`\bisonomia (abort|backup (fetch|run|status)|config show|cp|deploy|dev|document|down|drill|exec|gc|graph|history|ids export|images|import dysnomia|infrastructure|ingress( (adopt|log|maintenance))?|logs|module (run|shell)|plan|` +
+// systemCommandPattern matches the commands that take --system, longer names first. A test in cli compares it with the real ones.
+var systemCommandPattern = regexp.MustCompile(`\bisonomia (abort|backup (fetch|run|status)|config show|cp|deploy|dev|document|down|drill|exec|gc|graph|history|ids export|images|import dysnomia|infrastructure|ingress( (adopt|log|maintenance))?|logs|module (run|shell)|plan|` +
 	`port-forward|promote|ps|pull|restart|restore|rollback|run|scale|secret (history|import|list|remove|set|show)|snapshots( (diff|export|import|resolve|salvage))?|snapshot|` +
 	`start|status|stop|top|undeploy|up)\b`)
 
-// complete matches the rest of a command that needs no further --system.
-var complete = regexp.MustCompile(`^[^,;()\n]* --(system|all|help)\b`)
+// hasSystemFlagPattern matches the rest of a command that needs no further --system.
+var hasSystemFlagPattern = regexp.MustCompile(`^[^,;()\n]* --(system|all|help)\b`)
 
 // ForSystem adds --system to each command in text that takes it and lacks it. The flag follows the command's name,
 // because prose does not show where the arguments end. An empty system changes nothing.
@@ -23,9 +23,9 @@ func ForSystem(system, text string) string {
 	}
 	var out strings.Builder
 	copied := 0
-	for _, match := range command.FindAllStringIndex(text, -1) {
+	for _, match := range systemCommandPattern.FindAllStringIndex(text, -1) {
 		end := match[1]
-		if rest, _, _ := strings.Cut(text[end:], "isonomia "); !complete.MatchString(rest) {
+		if rest, _, _ := strings.Cut(text[end:], "isonomia "); !hasSystemFlagPattern.MatchString(rest) {
 			out.WriteString(text[copied:end] + " --system " + system)
 			copied = end
 		}

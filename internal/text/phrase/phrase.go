@@ -1,4 +1,4 @@
-// Package phrase has the sentences about answers that both node/client and the command line need.
+// Package phrase formats the sentences about API responses that both node/client and the command line need.
 package phrase
 
 import (
@@ -27,7 +27,7 @@ func NotRunning(s api.Status, now time.Time) (lines []string) {
 	return lines
 }
 
-// NotDeleted returns the failure of the first state or package that could not be deleted.
+// NotDeleted returns an error for the first service data or package that gc could not delete.
 func NotDeleted(gc api.GC) error {
 	for _, s := range gc.States {
 		if s.Error != "" {

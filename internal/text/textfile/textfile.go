@@ -23,27 +23,27 @@ const MaxSetting = 1 << 20
 var ErrTooLarge = errors.New("the text is too large")
 
 const (
-	mark = "\ufeff"
-	// maxShrink is how many bytes of a file may become one of text: CRLF in UTF-32.
-	maxShrink = 8
+	byteOrderMark = "\ufeff"
+	// maxRawBytesPerTextByte is how many bytes of a file may become one of text: CRLF in UTF-32.
+	maxRawBytesPerTextByte = 8
 )
 
-// wide is an encoding in which ASCII takes more than one byte.
-type wide struct {
+// wideEncoding is an encoding in which ASCII takes more than one byte.
+type wideEncoding struct {
 	name, mark string
 	encoding.Encoding
 }
 
 var (
-	utf16LE = wide{"UTF-16", "\xff\xfe", unicode.UTF16(unicode.LittleEndian, unicode.IgnoreBOM)}
-	utf16BE = wide{"UTF-16", "\xfe\xff", unicode.UTF16(unicode.BigEndian, unicode.IgnoreBOM)}
-	utf32LE = wide{"UTF-32", "\xff\xfe\x00\x00", utf32.UTF32(utf32.LittleEndian, utf32.IgnoreBOM)}
-	utf32BE = wide{"UTF-32", "\x00\x00\xfe\xff", utf32.UTF32(utf32.BigEndian, utf32.IgnoreBOM)}
+	utf16LE = wideEncoding{"UTF-16", "\xff\xfe", unicode.UTF16(unicode.LittleEndian, unicode.IgnoreBOM)}
+	utf16BE = wideEncoding{"UTF-16", "\xfe\xff", unicode.UTF16(unicode.BigEndian, unicode.IgnoreBOM)}
+	utf32LE = wideEncoding{"UTF-32", "\xff\xfe\x00\x00", utf32.UTF32(utf32.LittleEndian, utf32.IgnoreBOM)}
+	utf32BE = wideEncoding{"UTF-32", "\x00\x00\xfe\xff", utf32.UTF32(utf32.BigEndian, utf32.IgnoreBOM)}
 )
 
-// detect recognizes an encoding by its mark, and UTF-16 also by two ASCII characters at the start.
-func detect(raw []byte) (wide, bool) {
-	for _, w := range []wide{utf32LE, utf32BE, utf16LE, utf16BE} { // one mark of UTF-32 begins with one of UTF-16
+// detectWideEncoding recognizes an encoding by its mark, and UTF-16 also by two ASCII characters at the start.
+func detectWideEncoding(raw []byte) (wideEncoding, bool) {
+	for _, w := range []wideEncoding{utf32LE, utf32BE, utf16LE, utf16BE} { // one mark of UTF-32 begins with one of UTF-16
 		if bytes.HasPrefix(raw, []byte(w.mark)) {
 			return w, true
 		}
@@ -56,10 +56,10 @@ func detect(raw []byte) (wide, bool) {
 	case ascii(raw[0], raw[1]) && ascii(raw[2], raw[3]):
 		return utf16BE, true
 	}
-	return wide{}, false
+	return wideEncoding{}, false
 }
 
-func (w wide) decode(raw []byte) ([]byte, error) {
+func (w wideEncoding) decode(raw []byte) ([]byte, error) {
 	text, err := w.NewDecoder().Bytes(raw)
 	if err == nil && bytes.IndexByte(text, 0) < 0 {
 		// The decoder replaces what is invalid without an error; encoding again shows that.
@@ -73,13 +73,13 @@ func (w wide) decode(raw []byte) ([]byte, error) {
 // Decode returns raw as UTF-8 without a byte order mark, and with LF as line end. It does not guess at 8-bit encodings:
 // their bytes stay. See CheckUTF8.
 func Decode(raw []byte) ([]byte, error) {
-	text := bytes.TrimLeft(raw, mark)
-	if w, ok := detect(text); ok {
+	text := bytes.TrimLeft(raw, byteOrderMark)
+	if w, ok := detectWideEncoding(text); ok {
 		decoded, err := w.decode(text)
 		if err != nil {
 			return nil, err
 		}
-		text = bytes.TrimLeft(decoded, mark)
+		text = bytes.TrimLeft(decoded, byteOrderMark)
 	}
 	return unixLines(text), nil
 }
@@ -115,7 +115,7 @@ func CheckUTF8(text []byte) error {
 
 // IsWide reports whether raw is a text in UTF-16 or UTF-32.
 func IsWide(raw []byte) bool {
-	w, ok := detect(raw)
+	w, ok := detectWideEncoding(raw)
 	if !ok {
 		return false
 	}
@@ -126,13 +126,13 @@ func IsWide(raw []byte) bool {
 // Describe names what an editor does not show of a text, to follow its name: "has CRLF line ends". It returns "" for
 // clean text and for binary data.
 func Describe(raw []byte) string {
-	w, _ := detect(raw)
+	w, _ := detectWideEncoding(raw)
 	switch isWide := IsWide(raw); {
 	case isWide && bytes.HasPrefix(raw, []byte(w.mark)):
 		return "is " + w.name + " with a byte order mark"
 	case isWide:
 		return "is " + w.name
-	case bytes.HasPrefix(raw, []byte(mark)):
+	case bytes.HasPrefix(raw, []byte(byteOrderMark)):
 		return "begins with a byte order mark"
 	case utf8.Valid(raw) && bytes.Contains(raw, []byte("\r\n")):
 		return "has CRLF line ends"
@@ -141,7 +141,7 @@ func Describe(raw []byte) string {
 }
 
 // MaxRaw returns how many bytes to read for a text of at most limit bytes.
-func MaxRaw(limit int64) int64 { return (limit + 1) * maxShrink }
+func MaxRaw(limit int64) int64 { return (limit + 1) * maxRawBytesPerTextByte }
 
 // Read reads and decodes a text. The limit applies after decoding, so it is the same in every encoding.
 func Read(r io.Reader, limit int64) ([]byte, error) {

@@ -59,7 +59,7 @@ func FuzzDecode(f *testing.F) {
 		if err != nil {
 			return
 		}
-		if bytes.HasPrefix(text, []byte(mark)) || bytes.Contains(text, []byte("\r\n")) || len(text) > len(raw)*3/2 {
+		if bytes.HasPrefix(text, []byte(byteOrderMark)) || bytes.Contains(text, []byte("\r\n")) || len(text) > len(raw)*3/2 {
 			t.Fatalf("decoded to %q", text)
 		}
 		if bytes.IndexByte(text, 0) >= 0 {

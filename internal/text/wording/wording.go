@@ -18,7 +18,7 @@ const (
 )
 
 type rule struct {
-	literal  string // a part of each match, which spares most texts the pattern
+	literal  string // a substring of every match, checked first to skip the regular expression
 	pattern  func() *regexp.Regexp
 	template string
 }

@@ -5,8 +5,8 @@ import (
 	"slices"
 )
 
-// gather places those of the items that are in a set of Problem.Together, on as few nodes as it finds. It moves nothing.
-func (s *Solver) gather(items []int) {
+// placeSetsTogether places the given items that belong to a set in Problem.Together on as few nodes as it can. It moves no placed item.
+func (s *Solver) placeSetsTogether(items []int) {
 	if len(s.p.Together) == 0 {
 		return
 	}
@@ -17,19 +17,19 @@ func (s *Solver) gather(items []int) {
 	for _, set := range s.p.Together {
 		open := slices.DeleteFunc(s.open(set), func(i int) bool { return !due[i] })
 		slices.SortStableFunc(open, func(a, b int) int { return cmp.Compare(s.p.Items[b].Weight, s.p.Items[a].Weight) })
-		for len(open) > 0 && s.gatherOnce(set, open) {
+		for len(open) > 0 && s.placeOnBestNode(set, open) {
 			open = s.open(open)
 		}
 	}
 }
 
-// gatherOnce puts open items on the node that then has the most weight of their set; false if no node takes any.
-func (s *Solver) gatherOnce(set, open []int) bool {
+// placeOnBestNode puts unplaced items on the node that then holds the most weight of their set. It returns false if no node takes any.
+func (s *Solver) placeOnBestNode(set, open []int) bool {
 	var best []int
 	var most int64
 	for n := range s.p.Nodes {
-		added := s.putFitting(open, n)
-		weight := s.weightOn(set, n)
+		added := s.putFittingItems(open, n)
+		weight := s.totalWeightOnNode(set, n)
 		for _, i := range added {
 			s.remove(i, n)
 		}
@@ -46,14 +46,14 @@ func (s *Solver) gatherOnce(set, open []int) bool {
 		return false
 	}
 	n, _, _ := s.spread(open[0], s.roomiest(best, open...))
-	for _, i := range s.putFitting(open, n) {
+	for _, i := range s.putFittingItems(open, n) {
 		s.explain(i, n, "the services of the application stay on one node, because their data cannot fail over", func(int) string { return "the rest of the application is on " + s.name(n) })
 	}
 	return true
 }
 
-// putFitting puts on a node each of the items that it can take, and returns those.
-func (s *Solver) putFitting(items []int, n int) (added []int) {
+// putFittingItems places on node n each of the items that fits there, and returns the placed items.
+func (s *Solver) putFittingItems(items []int, n int) (added []int) {
 	for _, i := range items {
 		if s.allowed(i, n) && s.fits(i, n) && !slices.Contains(s.p.Items[i].Avoided, n) {
 			s.put(i, n)
@@ -63,7 +63,7 @@ func (s *Solver) putFitting(items []int, n int) (added []int) {
 	return added
 }
 
-func (s *Solver) weightOn(items []int, n int) (weight int64) {
+func (s *Solver) totalWeightOnNode(items []int, n int) (weight int64) {
 	for _, i := range items {
 		if slices.Contains(s.where[i], n) {
 			weight += s.p.Items[i].Weight

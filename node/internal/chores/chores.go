@@ -1,4 +1,4 @@
-// Package chores runs the programs of builds, verifications and drills in the memory that a node's services leave.
+// Package chores runs background tasks (builds, verifications and restore drills) in the memory that a node's services leave free.
 package chores
 
 import (
@@ -16,43 +16,43 @@ import (
 	"github.com/isonomia-mesh/isonomia/node/api"
 )
 
-// KillEvent is the kind of the event for each kill, also of a service's process.
+// KillEvent is the event kind for an out-of-memory kill of a background task or a service's process.
 const KillEvent = "out-of-memory"
 
-// Shares of a busy processor, beside the 100 of all services. Somebody waits for a build.
+// CPU weights, relative to 100 for all services together. Builds get more, because a user waits for them.
 const (
 	buildWeight   = 100
 	scratchWeight = 10
 )
 
-// Set is the chores of a node. A nil Set runs them without limits.
+// Set tracks the background tasks that run on a node. A nil Set runs them without limits.
 type Set struct {
 	dir  string
 	emit func(api.Event)
 
 	mu      sync.Mutex // guards what follows
-	running []*chore
-	killed  []*chore // the newest first
+	running []*backgroundTask
+	killed  []*backgroundTask // the newest first
 }
 
-type chore struct {
+type backgroundTask struct {
 	health.Consumer
-	id     string
-	groups *confine.Chore
-	ended  time.Time
+	id       string
+	groups   *confine.Chore
+	killedAt time.Time
 }
 
-// Open returns the chores of the node with that data directory.
+// Open returns the Set for the node with this data directory, and cleans up the cgroups of an earlier agent.
 func Open(dir string, emit func(api.Event)) *Set {
 	confine.EndCommands()
 	confine.RemoveChores(keeper.Groups(dir))
 	return &Set{dir: dir, emit: emit}
 }
 
-// MemoryError says that a chore has failed after one of its processes was killed. That says nothing about its input.
+// MemoryError reports that a background task failed because a process was killed for lack of memory. The task's input may be fine.
 type MemoryError struct {
 	Work health.Work
-	Had  int64 // bytes; 0: not known
+	Had  int64 // peak memory in bytes, or 0 if unknown
 }
 
 func (e *MemoryError) Error() string {
@@ -62,14 +62,14 @@ func (e *MemoryError) Error() string {
 	return fmt.Sprintf("the %s was killed at %d MiB, because the machine ran out of free memory", e.Work, e.Had>>20)
 }
 
-// Run calls work with a context whose programs belong to a new chore. It returns nil unless work has failed for lack of memory.
+// Run calls work with a context whose programs run as a new background task. It returns nil unless work has failed for lack of memory.
 func (s *Set) Run(ctx context.Context, whose health.Consumer, work func(context.Context) (ok bool)) *MemoryError {
-	c := s.begin(whose)
+	c := s.startTask(whose)
 	if c == nil {
 		work(ctx)
 		return nil
 	}
-	defer s.end(c)
+	defer s.finishTask(c)
 	if work(runner.InChore(ctx, c.groups)) || !c.groups.LackedMemory() {
 		return nil
 	}
@@ -78,43 +78,43 @@ func (s *Set) Run(ctx context.Context, whose health.Consumer, work func(context.
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	c.Memory = lack.Had
-	c.ended = time.Now()
+	c.killedAt = time.Now()
 	s.killed = slices.Insert(s.killed, 0, c)
 	return lack
 }
 
-func (s *Set) begin(whose health.Consumer) *chore {
+func (s *Set) startTask(whose health.Consumer) *backgroundTask {
 	if s == nil {
 		return nil
 	}
-	c := &chore{Consumer: whose, id: rand.Text(), groups: confine.NewChore(keeper.Groups(s.dir))}
+	c := &backgroundTask{Consumer: whose, id: rand.Text(), groups: confine.NewChore(keeper.Groups(s.dir))}
 	if c.groups == nil {
 		return nil
 	}
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	s.running = append(s.running, c)
-	c.groups.SetWeight(s.weight())
+	c.groups.SetWeight(s.cpuWeight())
 	return c
 }
 
-func (s *Set) end(c *chore) {
+func (s *Set) finishTask(c *backgroundTask) {
 	defer c.groups.Close()
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	s.running = slices.DeleteFunc(s.running, func(other *chore) bool { return other == c })
-	c.groups.SetWeight(s.weight())
+	s.running = slices.DeleteFunc(s.running, func(other *backgroundTask) bool { return other == c })
+	c.groups.SetWeight(s.cpuWeight())
 }
 
-// weight is called with mu held.
-func (s *Set) weight() int64 {
-	if slices.ContainsFunc(s.running, func(c *chore) bool { return c.Work == health.BuildWork }) {
+// cpuWeight returns the CPU weight for all running tasks together. Called with mu held.
+func (s *Set) cpuWeight() int64 {
+	if slices.ContainsFunc(s.running, func(c *backgroundTask) bool { return c.Work == health.BuildWork }) {
 		return buildWeight
 	}
 	return scratchWeight
 }
 
-// Usage is what a running chore has used.
+// Usage is the resource use of a running background task.
 type Usage struct {
 	health.Consumer
 	ID      string
@@ -122,7 +122,7 @@ type Usage struct {
 	IO      int64 // bytes
 }
 
-// Measure returns the running chores, and those that were killed within health.PressureSpan.
+// Measure returns the running background tasks, and those that were killed within health.PressureSpan.
 func (s *Set) Measure() (running []Usage, kills []health.Kill) {
 	if s == nil {
 		return nil, nil
@@ -134,9 +134,9 @@ func (s *Set) Measure() (running []Usage, kills []health.Kill) {
 		u.CPUTime, u.Memory = c.groups.Usage()
 		running = append(running, u)
 	}
-	s.killed = slices.DeleteFunc(s.killed, func(c *chore) bool { return time.Since(c.ended) > health.PressureSpan })
+	s.killed = slices.DeleteFunc(s.killed, func(c *backgroundTask) bool { return time.Since(c.killedAt) > health.PressureSpan })
 	for _, c := range s.killed {
-		kills = append(kills, health.Kill{Age: time.Since(c.ended), Victim: c.Consumer, Largest: c.Consumer})
+		kills = append(kills, health.Kill{Age: time.Since(c.killedAt), Victim: c.Consumer, Largest: c.Consumer})
 	}
 	return running, kills
 }

@@ -5,8 +5,8 @@ import (
 	"crypto/cipher"
 )
 
-// Encrypt encrypts with a key of 32 bytes (AES-256-GCM). purpose says what it is, and must be the same in Decrypt.
-// What is for the managers goes through Keyring.Seal instead.
+// Encrypt encrypts with a 32-byte key (AES-256-GCM). purpose is authenticated, and must be the same in Decrypt. Data for the managers must go through
+// Keyring.Seal instead.
 func Encrypt(key, plaintext []byte, purpose string) ([]byte, error) {
 	gcm, err := newGCM(key)
 	if err != nil {

@@ -1,5 +1,5 @@
-// Package keyring encrypts for the managers. A removed manager knows their key until the leader has replaced it, and
-// nothing is sealed meanwhile.
+// Package keyring encrypts data with the key that all managers share. A removed manager knows that key until the leader has replaced it, so nothing
+// is encrypted meanwhile.
 package keyring
 
 import (
@@ -7,13 +7,13 @@ import (
 	"github.com/isonomia-mesh/isonomia/node/api"
 )
 
-// ErrExposed refuses to seal. A call to the leader is repeated after it, so its handler seals before it changes anything.
+// ErrExposed is returned by Seal while the managers' key is being replaced. Callers retry, so a handler must call Seal before it changes anything.
 var ErrExposed = &api.Error{Code: api.CodeNoQuorum, Message: "the cluster is replacing its keys, because a removed manager node knows them", Hint: "Try again in a moment."}
 
-// Keys are the managers' keys of some cluster at some time. They may be outdated, so they only open.
+// Keys are the managers' keys of any cluster at any time. They may be outdated, so they can only decrypt.
 type Keys [][]byte
 
-// Open returns nil if the box is empty, or none of the keys fits.
+// Open decrypts box with the first key that fits. It returns nil if the box is empty or no key fits.
 func (k Keys) Open(box []byte, purpose string) []byte {
 	for _, key := range k {
 		if plain, err := Decrypt(key, box, purpose); err == nil {
@@ -52,7 +52,7 @@ func (r Keyring) Open(box []byte, purpose string) ([]byte, error) {
 	return nil, err
 }
 
-// Ready returns the keys if Seal would work now. It spares a caller work that would be in vain.
+// Ready returns the keys, or the error that Seal would return now, so that a caller can fail before it does expensive work.
 func (r Keyring) Ready() (Keys, error) {
 	c := r.state().Cluster
 	if Exposed(c) {

@@ -19,12 +19,11 @@ import (
 )
 
 const (
-	syncTries  = 5
-	syncBudget = time.Second // no further try begins after it
+	maxSyncSamples = 5
+	syncBudget     = time.Second // no further fsync test begins after this time
 )
 
-// TryDisk tries the file system on which dir is or would be, and adds the trials of an overlay and a container to m. It gives
-// up on a disk that hangs.
+// TryDisk tests the file system that holds or would hold dir, and records in m whether overlays and containers work. It gives up on a hung disk.
 func TryDisk(ctx context.Context, dir string, m *doctor.Machine) *doctor.Disk {
 	type result struct {
 		disk    doctor.Disk
@@ -74,7 +73,7 @@ func tryDisk(dir string) (d doctor.Disk, scratch string) {
 		d.Reserve, d.InodesReserve = s.Reserve()
 	}
 	if os.Geteuid() == 0 {
-		d.Closed = closedToOthers(d.Path)
+		d.Closed = untraversableDirs(d.Path)
 	}
 	if scratch, d.WriteErr = os.MkdirTemp(d.Path, ".isonomia-doctor"); d.WriteErr != nil {
 		return d, ""
@@ -96,7 +95,7 @@ func nearestExisting(path string) string {
 	}
 }
 
-func closedToOthers(path string) (closed []string) {
+func untraversableDirs(path string) (closed []string) {
 	path, err := filepath.EvalSymlinks(path)
 	for ; err == nil && path != filepath.Dir(path); path = filepath.Dir(path) {
 		if info, err := os.Stat(path); err == nil && info.IsDir() && info.Mode()&0o001 == 0 {
@@ -108,7 +107,7 @@ func closedToOthers(path string) (closed []string) {
 
 func medianSync(dir string) (time.Duration, error) {
 	var times []time.Duration
-	for total := time.Duration(0); len(times) < syncTries && total < syncBudget; total += times[len(times)-1] {
+	for total := time.Duration(0); len(times) < maxSyncSamples && total < syncBudget; total += times[len(times)-1] {
 		began := time.Now()
 		if err := disk.TryWrite(dir); err != nil {
 			return 0, err
@@ -127,7 +126,7 @@ func tryOverlay(scratch string) error {
 	}
 	ns, err := root.Make(nil, confine.User{})
 	if errno, ok := errors.AsType[unix.Errno](err); ok {
-		return errno // the rest names temporary files
+		return errno // the rest of the message only names temporary files
 	} else if err != nil {
 		return err
 	}

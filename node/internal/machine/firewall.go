@@ -9,7 +9,7 @@ import (
 	"github.com/isonomia-mesh/isonomia/internal/doctor"
 )
 
-// firewallProbes are commands that change nothing, each with what it prints if the firewall keeps strangers from the machine's ports.
+// firewallProbes are read-only commands, each with a pattern for its output if the firewall blocks incoming connections.
 var firewallProbes = []struct {
 	firewall, program string
 	args              []string
@@ -25,7 +25,7 @@ var firewallProbes = []struct {
 // ActiveFirewall returns the name of a firewall that drops incoming connections by default, or "". Only root can see most firewalls.
 func ActiveFirewall(ctx context.Context) string { return activeFirewall(ctx, nil) }
 
-// activeFirewall takes enter as in runner.Command.
+// activeFirewall is ActiveFirewall with an optional hook that enters another namespace first, as in runner.Command.Enter.
 func activeFirewall(ctx context.Context, enter func() error) string {
 	ctx, cancel := context.WithTimeout(ctx, doctor.Timeout)
 	defer cancel()

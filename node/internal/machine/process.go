@@ -30,7 +30,7 @@ func FindAgent(socket, lock string) (p doctor.Process) {
 			peer.Close()
 		}
 	} else {
-		p.PID = holder(lock)
+		p.PID = lockHolderPID(lock)
 		p.Runs = p.PID != 0
 	}
 	if line, err := os.ReadFile(fmt.Sprintf("/proc/%d/cmdline", p.PID)); err == nil {
@@ -40,8 +40,8 @@ func FindAgent(socket, lock string) (p doctor.Process) {
 	return p
 }
 
-// holder returns the pid in a lock file if that process has the file open. Trying the lock could fail an agent's start.
-func holder(lock string) int {
+// lockHolderPID returns the pid in a lock file if that process has the file open. Trying the lock could fail an agent's start.
+func lockHolderPID(lock string) int {
 	text, _ := os.ReadFile(lock)
 	pid, _ := strconv.Atoi(strings.TrimSpace(string(text)))
 	want, _ := os.Stat(lock)
@@ -54,7 +54,7 @@ func holder(lock string) int {
 	return 0
 }
 
-// AskKeeper never starts one.
+// AskKeeper returns the status of the keeper in dir. It never starts a keeper.
 func AskKeeper(ctx context.Context, dir string) doctor.Keeper {
 	ctx, cancel := context.WithTimeout(ctx, doctor.Timeout)
 	defer cancel()

@@ -16,16 +16,16 @@ import (
 // Most deploys change little or nothing. So the models that were parsed last are kept.
 
 const (
-	maxParsed      = 4       // models
-	maxParsedBytes = 1 << 19 // of their sources; a parsed one takes ten times as much
+	maxCachedModels = 4
+	maxParsedBytes  = 1 << 19 // total size of the sources; a parsed model takes ten times as much
 )
 
 var cache struct {
 	sync.Mutex
-	last []parsing // oldest first
+	last []cacheEntry // oldest first
 }
 
-type parsing struct {
+type cacheEntry struct {
 	source [sha256.Size]byte
 	size   int
 	model  *config.Model
@@ -37,8 +37,8 @@ func Model(src state.Source) (*config.Model, config.Diagnostics) {
 	sum, size := sourceSum(src)
 	cache.Lock()
 	defer cache.Unlock() // held while parsing: a second caller with the same source waits
-	i := slices.IndexFunc(cache.last, func(p parsing) bool { return p.source == sum })
-	p := parsing{source: sum, size: size}
+	i := slices.IndexFunc(cache.last, func(p cacheEntry) bool { return p.source == sum })
+	p := cacheEntry{source: sum, size: size}
 	if i >= 0 {
 		p = cache.last[i]
 		cache.last = slices.Delete(cache.last, i, i+1)
@@ -48,7 +48,7 @@ func Model(src state.Source) (*config.Model, config.Diagnostics) {
 	cache.last = append(cache.last, p)
 	total := 0
 	for i, p := range slices.Backward(cache.last) {
-		if total += p.size; total > maxParsedBytes || len(cache.last)-i > maxParsed {
+		if total += p.size; total > maxParsedBytes || len(cache.last)-i > maxCachedModels {
 			cache.last = slices.Delete(cache.last, 0, i+1)
 			break
 		}

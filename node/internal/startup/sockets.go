@@ -1,5 +1,5 @@
-// Package startup observes a program that is starting: where it listens, and whether it gets on with its data. Package
-// model/health decides what follows.
+// Package startup observes a program that is starting: which ports it listens on, and whether it makes progress on its data files. Package
+// model/health draws the conclusions.
 package startup
 
 import (

@@ -25,18 +25,18 @@ type Dir struct {
 // in directories that are not shared.
 type Work struct {
 	mu      sync.Mutex // guards what follows
-	written int64      // bytes, to any file on a disk
+	written int64      // bytes written to any file on a disk
 	wroteAt time.Time
-	offsets map[inode]offset
+	offsets map[inode]fileOffset
 }
 
 // inode is a file's number. The device is left out, which a mount may show differently.
 type inode uint64
 
-// offset is the furthest position that was seen in a file.
-type offset struct {
+// fileOffset is the furthest position that was seen in a file.
+type fileOffset struct {
 	bytes    int64
-	advanced time.Time // zero: it was seen only there
+	advanced time.Time // zero if the position has not advanced yet
 }
 
 // Sample looks at a process and its descendants. It reads only /proc, so a stalled disk does not hold it up.
@@ -45,8 +45,8 @@ func (w *Work) Sample(pid int) {
 	defer w.mu.Unlock()
 	var buf [512]byte
 	var written int64
-	offsets := map[inode]offset{}
-	for _, proc := range family(pid) {
+	offsets := map[inode]fileOffset{}
+	for _, proc := range processTreeDirs(pid) {
 		n, _ := procfile.Figure(procfile.Read(buf[:], proc+"/io"), "write_bytes:")
 		written += n
 		files, _ := filepath.Glob(proc + "/fdinfo/*")
@@ -54,7 +54,7 @@ func (w *Work) Sample(pid int) {
 			info := procfile.Read(buf[:], file)
 			position, _ := procfile.Figure(info, "pos:")
 			if number, known := procfile.Figure(info, "ino:"); known && position > offsets[inode(number)].bytes {
-				offsets[inode(number)] = offset{bytes: position}
+				offsets[inode(number)] = fileOffset{bytes: position}
 			}
 		}
 	}
@@ -64,7 +64,7 @@ func (w *Work) Sample(pid int) {
 	w.written = written
 	for file, was := range w.offsets {
 		if now, isOpen := offsets[file]; now.bytes > was.bytes {
-			offsets[file] = offset{now.bytes, time.Now()}
+			offsets[file] = fileOffset{now.bytes, time.Now()}
 		} else if isOpen || !was.advanced.IsZero() {
 			offsets[file] = was
 		}
@@ -72,8 +72,8 @@ func (w *Work) Sample(pid int) {
 	w.offsets = offsets
 }
 
-// family returns the directories in /proc of a process and its descendants.
-func family(pid int) []string {
+// processTreeDirs returns the directories in /proc of a process and its descendants.
+func processTreeDirs(pid int) []string {
 	all := []string{"/proc/" + strconv.Itoa(pid)}
 	for i := 0; i < len(all); i++ {
 		lists, _ := filepath.Glob(all[i] + "/task/*/children")
@@ -88,10 +88,10 @@ func family(pid int) []string {
 }
 
 const (
-	// searchPatience bounds the search of directories that are huge, or on a disk that hangs.
-	searchPatience = 20 * time.Second
-	// justNow is the age of progress that ends the search for later one.
-	justNow = time.Second
+	// searchTimeout bounds the search of directories that are huge, or on a disk that hangs.
+	searchTimeout = 20 * time.Second
+	// recentProgressAge ends the search early: progress that is this recent is as good as any.
+	recentProgressAge = time.Second
 )
 
 // LastProgress returns the time of the last progress in the directories; zero: none. If they cannot be searched in time, any
@@ -105,7 +105,7 @@ func (w *Work) LastProgress(ctx context.Context, dirs []Dir) time.Time {
 	case last := <-found:
 		return last
 	case <-ctx.Done():
-	case <-time.After(searchPatience):
+	case <-time.After(searchTimeout):
 	}
 	w.mu.Lock()
 	defer w.mu.Unlock()
@@ -117,7 +117,7 @@ func (w *Work) search(ctx context.Context, dirs []Dir) (last time.Time) {
 		top, _ := filepath.EvalSymlinks(dir.Path)
 		// Files come and go meanwhile, so errors are passed over.
 		_ = filepath.WalkDir(top, func(path string, entry fs.DirEntry, err error) error {
-			if ctx.Err() != nil || time.Since(last) < justNow {
+			if ctx.Err() != nil || time.Since(last) < recentProgressAge {
 				return fs.SkipAll
 			}
 			if err != nil || !entry.Type().IsRegular() || !health.IsDataFile(strings.TrimPrefix(path, top)) {

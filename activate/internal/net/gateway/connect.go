@@ -25,7 +25,6 @@ const (
 // upstreamKeepAlive replaces the program's own TCP keep-alives, which reach only the gateway.
 var upstreamKeepAlive = net.KeepAliveConfig{Enable: true, Idle: time.Minute, Interval: 30 * time.Second, Count: 20}
 
-// connect opens, from the machine's network, the connection that the container has asked for.
 func (g *Gateway) connect(datagrams bool, asked netip.AddrPort) (c net.Conn, err error) {
 	way, allowed := g.route(asked)
 	if !allowed || !g.mayReach(localsock.ProtocolOf(datagrams), asked, way) {

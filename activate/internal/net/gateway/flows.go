@@ -27,7 +27,6 @@ const (
 // datagramBufferPool provides buffers only when a datagram is ready, so that idle flows hold none.
 var datagramBufferPool = sync.Pool{New: func() any { return new([maxDatagramBytes]byte) }}
 
-// udpFlow relays the datagrams between one socket of the container and one destination.
 type udpFlow struct {
 	containerConn, destinationConn net.Conn
 	isDNS                          bool
@@ -35,7 +34,6 @@ type udpFlow struct {
 	sent, received                 atomic.Int64
 }
 
-// receiveDatagram waits for a datagram, and calls f with it.
 func receiveDatagram(c net.Conn, control []byte, f func(data, control []byte, from unix.Sockaddr)) (failed error) {
 	raw, err := c.(syscall.Conn).SyscallConn()
 	if err != nil {
@@ -53,8 +51,7 @@ func receiveDatagram(c net.Conn, control []byte, f func(data, control []byte, fr
 	return cmp.Or(err, failed)
 }
 
-// forwardFirstDatagram forwards a datagram from the shared UDP listener, and opens its flow if needed. Later datagrams arrive at the flow's own
-// socket.
+// forwardFirstDatagram forwards a datagram from the shared UDP listener, and opens its flow. Later datagrams arrive at the flow's own socket.
 func (g *Gateway) forwardFirstDatagram() error {
 	return receiveDatagram(g.udp, make([]byte, unix.CmsgSpace(unix.SizeofSockaddrInet4)), func(data, control []byte, from unix.Sockaddr) {
 		messages, _ := unix.ParseSocketControlMessage(control)

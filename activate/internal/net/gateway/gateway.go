@@ -66,7 +66,6 @@ type Gateway struct {
 	ownerRuns  atomic.Pointer[func() bool] // nil unless other programs share the container's network
 }
 
-// endpoints identifies a TCP connection or UDP flow.
 type endpoints struct{ from, to netip.AddrPort }
 
 func (g *Gateway) setUpNetwork(container *os.File) (err error) {
@@ -155,7 +154,6 @@ func (g *Gateway) attachSocketLookup() error {
 	return err
 }
 
-// loopUntilClosed calls step repeatedly until the gateway is closed, and pauses briefly after an error.
 func (g *Gateway) loopUntilClosed(step func() error) {
 	for g.ctx.Err() == nil {
 		if step() != nil {
@@ -184,8 +182,7 @@ func (g *Gateway) Inside(f func()) {
 	_ = inNamespace(g.inner, func() error { f(); return nil }) // an error means that the container has ended, and then it has no sockets
 }
 
-// Dial connects to a port of the container. The container sees client as the source address, or the gateway's address if it could not reply to
-// client.
+// Dial connects to a port of the container, which sees client as the source address, or the gateway's address if it could not reply to client.
 func (g *Gateway) Dial(ctx context.Context, datagrams bool, client netip.Addr, port uint16) (net.Conn, error) {
 	if client = client.Unmap(); !client.Is4() || !client.IsGlobalUnicast() || subnet.Contains(client) {
 		client = routing.GatewayAddress

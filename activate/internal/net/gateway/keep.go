@@ -11,8 +11,7 @@ import (
 	"github.com/isonomia-mesh/isonomia/internal/net/splice"
 )
 
-// Kept is the state of a Set that is handed to the keeper's new binary in an in-place upgrade. UDP flows restart, and containers retransmit their
-// unanswered SYNs.
+// Kept is the state of a Set that survives an in-place upgrade of the keeper. UDP flows restart, and containers retransmit unanswered SYNs.
 type Kept struct {
 	Gateways []keptGateway        `json:"gateways,omitempty"`
 	Pairs    [][2]splice.KeptSide `json:"pairs,omitempty"`
@@ -63,8 +62,7 @@ func (s *Set) Keep(inherit func(fd int) (int, error)) (k Kept, err error) {
 	return k, err
 }
 
-// Adopt restores the gateways that Keep described before the exec. hostGateway supplies Owner.HostGateway by start id, because earlier releases did
-// not save it.
+// Adopt restores the gateways that Keep described. hostGateway has Owner.HostGateway by start id, because earlier releases did not save it.
 func (s *Set) Adopt(k Kept, hostGateway map[string]bool) (failed error) {
 	for _, pair := range k.Pairs {
 		failed = cmp.Or(failed, s.pool.Adopt(context.Background(), pair))

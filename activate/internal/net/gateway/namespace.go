@@ -81,8 +81,7 @@ func newNamespace() (ns *os.File, err error) {
 	return ns, err
 }
 
-// connectNamespaces joins the container's (inner) and the gateway's (outer) namespace by a veth pair. In the outer one, every address except the
-// container's is local.
+// connectNamespaces joins the container's and the gateway's (outer) namespace by a veth pair. In outer, every address but the container's is local.
 func connectNamespaces(inner, outer *os.File) error {
 	const loopbackIndex = 1
 	everywhere := &net.IPNet{IP: net.IPv4zero, Mask: net.CIDRMask(0, 32)}
@@ -115,7 +114,6 @@ func configureInterface(name string, address netip.Addr, route netlink.Route) er
 		netlink.LinkSetUp(link), netlink.RouteAdd(&route))
 }
 
-// socketOption is an argument triple for setsockopt(2).
 type socketOption struct{ level, name, value int }
 
 var (

@@ -31,7 +31,6 @@ type pingSession struct {
 	idle *time.Timer
 }
 
-// pingKey identifies a pingSession by the address and ICMP identifier that the container uses.
 type pingKey struct {
 	to netip.Addr
 	id uint16
@@ -52,7 +51,6 @@ func (g *Gateway) listenForPings() error {
 	})
 }
 
-// handleNextPing waits for one ICMP packet from the container, and answers or relays it.
 func (g *Gateway) handleNextPing() error {
 	return receiveDatagram(g.icmp, nil, func(packet, _ []byte, _ unix.Sockaddr) {
 		request, ok := parseEcho(packet, echoRequest)
@@ -183,7 +181,6 @@ const (
 	echoChecksumOffset, echoIDOffset, echoHeaderBytes = 2, 4, 8
 )
 
-// echoPacket is an ICMP echo request or reply.
 type echoPacket struct {
 	to      netip.Addr
 	message []byte // without the IP header

@@ -43,7 +43,6 @@ func attachFilter(c syscall.Conn, code []unix.SockFilter) error {
 	})
 }
 
-// tcpPacket is a raw IPv4 packet that contains a TCP segment.
 type tcpPacket []byte
 
 func (s tcpPacket) valid() bool { return len(s) >= ipHeaderBytes+tcpHeaderBytes && s[0] == plainIPv4 }

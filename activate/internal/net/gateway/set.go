@@ -142,8 +142,7 @@ func (s *Set) noteListened(at netip.AddrPort) {
 	s.listened[at] = true
 }
 
-// fairLimit limits the connections, flows or pings that containers have open. Each may hold only as many as are still free, so none starves the
-// others.
+// fairLimit limits the open connections, flows or pings. A container may hold only as many as are still free, so none starves the others.
 type fairLimit struct {
 	mu    sync.Mutex // guards the fields below
 	free  int

@@ -41,7 +41,6 @@ const labelPass, labelReject = "pass", "reject"
 // ipv4MappedPrefix is the third 32-bit word of an IPv4-mapped IPv6 address.
 var ipv4MappedPrefix = int32(binary.NativeEndian.Uint32([]byte{0, 0, 0xff, 0xff}))
 
-// programBuilder accumulates the instructions of one BPF program.
 type programBuilder struct {
 	*bpfState
 	code asm.Instructions
@@ -79,7 +78,6 @@ func (p *programBuilder) storeConst(to asm.Register, offset int16, n int32, size
 	p.emit(asm.Mov.Imm(asm.R1, n), asm.StoreMem(to, offset, asm.R1, size))
 }
 
-// zeroKey emits code that clears a key or an endpoint.
 func (p *programBuilder) zeroKey(to asm.Register, offset int16) {
 	for i := int16(0); i < keySize; i += 8 {
 		p.storeConst(to, offset+i, 0, asm.DWord)

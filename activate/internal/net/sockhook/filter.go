@@ -21,7 +21,6 @@ const (
 
 const sockMark = 16 // offset in struct bpf_sock
 
-// The registers that the program filterIncomingPacket uses.
 const receiverReg, portRule, senderStamp = asm.R7, asm.R8, asm.R9
 
 // flowStartedByPeer marks, in the replies map, a UDP flow that an admitted client started. Replying to it opens nothing for the next owner of the
@@ -72,8 +71,7 @@ func filterIncomingPacket(p *programBuilder) {
 	p.checkProxyAccess()
 }
 
-// findListener emits code that sets receiverReg to the receiving socket. The packet passes unless that is a TCP listener or an unconnected UDP
-// socket.
+// findListener emits code that puts the receiving socket in receiverReg. The packet passes unless that is a listener or unconnected UDP socket.
 func (p *programBuilder) findListener() {
 	p.emit(asm.LoadMem(asm.R2, ctxReg, packetSocket, asm.DWord), asm.JEq.Imm(asm.R2, 0, labelPass))
 	p.jumpIf(asm.R2, sockState, asm.Word, asm.JEq, unix.BPF_TCP_ESTABLISHED, labelPass)
@@ -84,8 +82,7 @@ func (p *programBuilder) findListener() {
 	p.jumpIf(receiverReg, sockMark, asm.Word, asm.JEq, ExemptMark, labelPass)
 }
 
-// readHeaders emits code that fills stackHeader, stackPorts and stackPeer. With IPv6 extension headers, the socket's own port counts as the
-// destination.
+// readHeaders emits code that fills stackHeader, stackPorts and stackPeer. With IPv6 extension headers, the socket's port is the destination.
 func (p *programBuilder) readHeaders() {
 	const firstByteOfIP6, lengthMask = 6 << 4, 0xf
 	load := func(to, bytes int32) { // loads from the packet offset in R2

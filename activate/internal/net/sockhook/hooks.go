@@ -219,8 +219,7 @@ func (h *Hooks) Keep(inherit func(fd int) (int, error)) (kept Kept, err error) {
 	return kept, nil
 }
 
-// Adopt takes over the BPF maps after an exec, and replaces the programs with this release's. The caller must then Add the running control groups
-// again.
+// Adopt takes over the BPF maps after an exec, and attaches this release's programs. The caller must then Add the running control groups again.
 func (h *Hooks) Adopt(kept Kept) error {
 	if len(kept.Maps) == 0 {
 		return nil

@@ -17,7 +17,6 @@ const (
 	programName = "isonomia_net"
 )
 
-// bpfState holds the BPF maps, and the facts about the machine that are compiled into the programs.
 type bpfState struct {
 	rules   *ebpf.Map
 	notes   *ebpf.Map // per-socket storage

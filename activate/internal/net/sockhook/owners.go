@@ -19,8 +19,7 @@ import (
 // queuePriorityBits are the bits of a socket priority by which network devices choose a queue.
 const queuePriorityBits = 0xf
 
-// LastingPriority returns the Priority for a socket whose packets leave the machine. Network devices treat it like 0, but Sender can still identify
-// the system.
+// LastingPriority returns the Priority for packets that leave the machine. Network devices treat it like 0, but it still identifies the system.
 func (w Way) LastingPriority() int { return w.Priority &^ queuePriorityBits }
 
 // Sender finds the local socket from which a connection comes, and says which system owns it.

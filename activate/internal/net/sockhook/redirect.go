@@ -16,13 +16,11 @@ const (
 	optSocket, optValue, optEnd, optLevel, optName, optLen = 0, 8, 16, 24, 28, 32
 )
 
-// The registers that the programs connect and sendMsg use.
 const callerRule, callerNote, targetRule = asm.R7, asm.R8, asm.R9
 
 // replyWindow is how long a closed UDP socket accepts datagrams from a peer after it has sent one to that peer.
 const replyWindow = 3 * time.Minute
 
-// ipFamily is the address family (IPv4 or IPv6) of the system calls that a hook handles.
 type ipFamily int
 
 const (

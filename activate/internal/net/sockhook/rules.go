@@ -68,7 +68,6 @@ type Start struct {
 	ServicesOnly bool
 }
 
-// ruleKind says which lookup a rule in the BPF map answers.
 type ruleKind uint16
 
 // The kinds of rules, each with the key fields that it uses. A rule without a stamp applies to all systems that have no rule of their own.
@@ -123,7 +122,6 @@ type systemStamp uint32
 
 const stampBit = 1 << 30
 
-// stampTable assigns a distinct stamp to each system.
 type stampTable map[string]systemStamp
 
 // stampFor returns a system's stamp. A new stamp starts from a hash of the name, so that several keepers on one machine agree.

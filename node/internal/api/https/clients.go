@@ -9,7 +9,6 @@ import (
 // ipv6ClientPrefixBits is the size of the IPv6 network that counts as one client, because one machine can use all its addresses.
 const ipv6ClientPrefixBits = 64
 
-// perClientLimitListener closes a new connection if its client already has too many.
 type perClientLimitListener struct {
 	net.Listener
 	limit int

@@ -28,7 +28,7 @@ import (
 const (
 	eventKind            = "https"
 	maxConnections       = 512                    // further connections wait, so that the agent does not run out of file descriptors
-	maxConnsPerClient    = 128                    // further connections are closed, so that one client leaves room for others
+	maxPerClient         = 128                    // further connections are closed, so that one client leaves room for others
 	firstCheckDelay      = 50 * time.Millisecond  // short, because a new node soon learns that it is a member
 	checkInterval        = 5 * time.Second        // how often to check the certificate, and to retry a busy port
 	tokenRecheckInterval = 500 * time.Millisecond // how often the token of a running request is validated again
@@ -105,7 +105,7 @@ func (l *apiListener) listen(ctx context.Context, server *sync.WaitGroup) error 
 	if err != nil {
 		return err
 	}
-	port = netutil.LimitListener(limitClients(port, maxConnsPerClient), maxConnections)
+	port = netutil.LimitListener(limitClients(port, maxPerClient), maxConnections)
 	config := &tls.Config{MinVersion: tls.VersionTLS12, NextProtos: []string{"h2", "http/1.1"},
 		GetCertificate: func(*tls.ClientHelloInfo) (*tls.Certificate, error) { return l.cert.Load(), nil }}
 	l.serving.Store(true)

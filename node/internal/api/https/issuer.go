@@ -103,8 +103,7 @@ type certificateAuthority struct {
 	key  *ecdsa.PrivateKey
 }
 
-// authorityName returns the CA's common name. It changes with the cluster's key, so a node can tell from State alone that its certificate is
-// outdated.
+// authorityName returns the CA's name, which changes with the cluster's key. So a node can tell from State that its certificate is outdated.
 func authorityName(c state.Cluster, role string) string {
 	return fmt.Sprintf("Isonomia %ss %.8x", role, sha256.Sum256(c.CA))
 }

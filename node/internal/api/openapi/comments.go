@@ -17,7 +17,6 @@ type packageSource struct {
 	constants []literalConstant
 }
 
-// literalConstant is an exported Go constant whose value is a literal.
 type literalConstant struct {
 	name, typeName, value, comment string
 }

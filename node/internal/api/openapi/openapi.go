@@ -80,7 +80,6 @@ func Document(ctx context.Context, cfg Config) ([]byte, error) {
 	return append(text, '\n'), loaded.Validate(ctx)
 }
 
-// publicRoutes yields the routes that are not internal, each with the name of its group.
 func publicRoutes(groups ...route.Group) iter.Seq2[string, route.Route] {
 	return func(yield func(string, route.Route) bool) {
 		for _, group := range groups {

@@ -54,7 +54,6 @@ func (s *schemas) sourceOf(t reflect.Type) *packageSource {
 	return s.sources[dir]
 }
 
-// of returns the schema for the non-nil values of type t.
 func (s *schemas) of(t reflect.Type) *openapi3.SchemaRef {
 	switch {
 	case t.Kind() == reflect.Pointer:
@@ -202,7 +201,6 @@ func annotate(ref *openapi3.SchemaRef, description string, nullable bool) *opena
 	return ref
 }
 
-// jsonTag returns the JSON name of a field, and whether its zero value is left out.
 func jsonTag(field reflect.StructField) (name string, omitted bool) {
 	parts := strings.Split(field.Tag.Get("json"), ",")
 	omitted = slices.Contains(parts[1:], "omitzero") || slices.Contains(parts[1:], "omitempty") && field.Type.Kind() != reflect.Struct

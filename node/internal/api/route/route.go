@@ -22,8 +22,7 @@ type Route struct {
 	Right   access.Right
 	Handler http.HandlerFunc
 
-	// OfNoSystem marks a route that is not about one system, and admits users whose role covers only some systems. The handler must filter with
-	// access.MaySee.
+	// OfNoSystem marks a route that users whose role covers only some systems may call. The handler must filter its response with access.MaySee.
 	OfNoSystem bool
 
 	ID      string // the OpenAPI operation id; it names a method in generated clients, so it must never change

@@ -48,7 +48,7 @@ func (s Spec) open(ctx context.Context, peers *peer.Client, node string, q any) 
 	if err != nil {
 		return nil, fmt.Errorf("encode %s: %w", s.Pattern, err)
 	}
-	method, uri := s.target()
+	method, uri := s.methodAndURI()
 	if s.Bulk {
 		return peers.Blob(ctx, node, method, uri, body)
 	}
@@ -57,7 +57,7 @@ func (s Spec) open(ctx context.Context, peers *peer.Client, node string, q any) 
 
 // Send is like Ask, for a Bulk POST call whose request is a Stream.
 func Send[Q, A any](ctx context.Context, c Call[Q, A], peers *peer.Client, node string, body io.Reader) error {
-	_, uri := Spec(c).target()
+	_, uri := Spec(c).methodAndURI()
 	return peers.Send(ctx, node, uri, body)
 }
 

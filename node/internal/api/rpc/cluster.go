@@ -29,7 +29,7 @@ type Cluster struct {
 	QueryTimeout func(lan time.Duration) time.Duration // extends a LAN timeout for slow links
 	AsError      func(error) *api.Error                // converts a local error to the form in which another node would receive it
 
-	whyAbsent  func(node string) string
+	skipReason func(node string) string
 	forSession bool
 }
 
@@ -41,7 +41,7 @@ func (cl Cluster) ForSession() Cluster {
 
 // Skipping returns a copy of cl that does not call the nodes for which why returns a reason.
 func (cl Cluster) Skipping(why func(node string) string) Cluster {
-	cl.whyAbsent = why
+	cl.skipReason = why
 	return cl
 }
 
@@ -59,7 +59,7 @@ func On[Q, A any](ctx context.Context, c Call[Q, A], cl Cluster, node string, q 
 		return answer, &api.Error{Code: api.CodeConflict, Message: "the service has just moved to another node", Hint: "Try again."}
 	}
 	answer, err = askUnlessAbsent(ctx, c, cl, node, q)
-	return answer, cl.explain(node, err)
+	return answer, cl.toUserError(node, err)
 }
 
 // OnEach runs a call once on each of the nodes, in parallel. For the local node, it calls here instead.
@@ -82,8 +82,8 @@ func OnEach[Q, A any](ctx context.Context, c Call[Q, A], cl Cluster, nodes []str
 }
 
 func askUnlessAbsent[Q, A any](ctx context.Context, c Call[Q, A], cl Cluster, node string, q Q) (answer A, err error) {
-	if cl.whyAbsent != nil {
-		if why := cl.whyAbsent(node); why != "" {
+	if cl.skipReason != nil {
+		if why := cl.skipReason(node); why != "" {
 			return answer, AbsentError(why)
 		}
 	}
@@ -97,7 +97,7 @@ func Proxy[Q, A any](c Call[Q, A], w http.ResponseWriter, r *http.Request, cl Cl
 	if err != nil {
 		return fmt.Errorf("encode %s: %w", c.Pattern, err)
 	}
-	method, uri := Spec(c).target()
+	method, uri := Spec(c).methodAndURI()
 	to, err := url.Parse("http://" + node + uri)
 	if err != nil {
 		return err
@@ -115,7 +115,7 @@ func Proxy[Q, A any](c Call[Q, A], w http.ResponseWriter, r *http.Request, cl Cl
 		},
 		ErrorHandler: func(_ http.ResponseWriter, _ *http.Request, failed error) { err = failed }}
 	proxy.ServeHTTP(w, r)
-	return cl.explain(node, err)
+	return cl.toUserError(node, err)
 }
 
 // Answers are the results of OnEach, in the order of its nodes argument.
@@ -126,7 +126,7 @@ func (all Answers[A]) Split() (values map[string]A, missing map[string]string) {
 	values, missing = map[string]A{}, map[string]string{}
 	for _, a := range all {
 		if a.Err != nil {
-			missing[a.Node] = whyUnanswered(a.Err)
+			missing[a.Node] = missingAnswerReason(a.Err)
 		} else {
 			values[a.Node] = a.Value
 		}
@@ -148,7 +148,7 @@ func (all Answers[A]) Silent() (nodes []string) {
 // Silent is the reason shown for a node that did not answer, if nothing more specific is known.
 const Silent = "it does not answer"
 
-func whyUnanswered(err error) string {
+func missingAnswerReason(err error) string {
 	switch {
 	case errors.As(err, new(AbsentError)):
 		return err.Error()
@@ -159,12 +159,12 @@ func whyUnanswered(err error) string {
 }
 
 // toUserError converts a failure to reach a node into an error for users. An *api.Error from the node itself is returned unchanged.
-func (cl Cluster) explain(node string, err error) error {
+func (cl Cluster) toUserError(node string, err error) error {
 	if err == nil || errors.As(err, new(*api.Error)) {
 		return err
 	}
 	if errors.As(err, new(AbsentError)) || errors.Is(err, peer.ErrNoRoute) {
-		return &api.Error{Code: api.CodeUnreachable, Message: "ask " + cl.Name(node) + ": " + whyUnanswered(err), Hint: membersHint}
+		return &api.Error{Code: api.CodeUnreachable, Message: "ask " + cl.Name(node) + ": " + missingAnswerReason(err), Hint: membersHint}
 	}
 	if transport := (*url.Error)(nil); errors.As(err, &transport) {
 		err = transport.Err // drop the internal URL

@@ -20,7 +20,6 @@ const notLeaderText = "the leader has just changed"
 // errNotLeader tells the caller that this node is not the leader, and has not started the call.
 var errNotLeader = &api.Error{Code: api.CodeNoQuorum, NotLeader: true, Message: notLeaderText}
 
-// isNotLeader reports whether refusal is the errNotLeader of this or an earlier release.
 func isNotLeader(refusal *api.Error) bool {
 	return refusal.NotLeader || refusal.Message == notLeaderText
 }

@@ -70,7 +70,7 @@ func (c Call[Q, A]) Within(timeout time.Duration) Call[Q, A] {
 	return c
 }
 
-func (s Spec) target() (method, uri string) {
+func (s Spec) methodAndURI() (method, uri string) {
 	method, uri, _ = strings.Cut(s.Pattern, " ")
 	if s.query != "" {
 		uri += "?" + s.query

@@ -32,7 +32,6 @@ type deliveryAttempt struct {
 	err    error
 }
 
-// isDelivered reports whether the notification needs no further attempt.
 func (at *deliveryAttempt) isDelivered() bool {
 	e, failed := errors.AsType[*notify.Error](at.err)
 	return at.err == nil || failed && e.Partial

@@ -111,8 +111,7 @@ func checkReceiverExists(s *state.State, name string) error {
 	return &api.Error{Code: api.CodeNotFound, Message: fmt.Sprintf("there is no alert receiver %.70q", name), Hint: "See isonomia alerts receiver list."}
 }
 
-// Test sends a test message from this node to the receiver named only, or to all if only is empty. It needs the managers' encryption keys, but no
-// leader.
+// Test sends a test message from this node to the receiver named only, or to all if that is empty. It needs the managers' keys, but no leader.
 func (a *Alerter) Test(ctx context.Context, only string) ([]api.AlertTest, error) {
 	s := a.cfg.Known()
 	if err := checkReceiverExists(s, only); only != "" && err != nil {

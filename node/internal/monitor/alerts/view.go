@@ -24,8 +24,7 @@ func viewAlert(s *state.State, a state.Alert) api.Alert {
 	return out
 }
 
-// checkResult holds the problems that one check has found. It is needed because State has only the messages from when the alerts fired, and no
-// causes.
+// checkResult holds the problems that one check has found. State has only the messages from when the alerts fired, and no causes.
 type checkResult struct {
 	alerts []state.Alert          // as returned by health.AlertsOf
 	byID   map[string]state.Alert // the same alerts, by id
@@ -56,7 +55,6 @@ func (l checkResult) viewFor(s *state.State, a state.Alert, visible func(system 
 	return shown
 }
 
-// causeOf returns the problem that causes an alert, or nil if there is none.
 func (l checkResult) causeOf(s *state.State, id string, visible func(system string) bool) *api.Problem {
 	cause, ok := l.byID[l.causes[id]]
 	if !ok {
@@ -137,7 +135,6 @@ func listAlerts(al health.Alerting, problems []health.Problem, visible func(syst
 	return list
 }
 
-// withDeliveryStatus adds an alert's silence and delivery status to its API form.
 func withDeliveryStatus(al health.Alerting, a state.Alert, out api.Alert) api.Alert {
 	out.Silence = al.SilenceOf(a)
 	if a.Fired.IsZero() {

@@ -15,8 +15,7 @@ type Cluster struct {
 	Seen  health.Observations
 }
 
-// Reporter returns the id of the one node that reports the cluster-wide metrics: the leader, or else the first manager that is alive. It returns ""
-// if there is none.
+// Reporter returns the id of the one node that reports the cluster-wide metrics: the leader, or else the first live manager, or else "".
 func Reporter(s *state.State, leader string, alive func(node string) bool) string {
 	if leader != "" {
 		return leader

@@ -67,8 +67,7 @@ func (t *Target) labels(s *state.State) map[string]string {
 	return map[string]string{labelSystem: t.Instance.System, labelService: t.Service, labelNode: s.NodeName(t.Instance.Node), "instance": t.Name(s)}
 }
 
-// Group returns the target in Prometheus's service discovery format, for scraping at the service's address. ok is false if only its node's agent can
-// scrape it.
+// Group returns the target at the service's address, in Prometheus's service discovery format. ok is false if only its agent can scrape it.
 func (t *Target) Group(s *state.State) (_ api.TargetGroup, ok bool) {
 	path, query, _ := strings.Cut(t.Path, "?")
 	labels := t.labels(s)
@@ -120,5 +119,4 @@ func NodeTargets(s *state.State) []api.TargetGroup {
 	return groups
 }
 
-// httpsListenerAddress returns the HOST:PORT of a node's HTTPS API listener, or "" if it has none.
 func httpsListenerAddress(n state.Node) string { return n.Attributes[access.AttrHTTPS] }

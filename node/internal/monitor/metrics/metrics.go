@@ -107,7 +107,6 @@ func (c *collector) Collect(out chan<- prometheus.Metric) {
 	}
 }
 
-// seriesAdder adds one series of a metric, with the given value and label values.
 type seriesAdder func(value float64, labels ...string)
 
 // defineMetric defines a gauge, or a counter if name ends in "_total", and returns the function that adds its series.

@@ -51,7 +51,6 @@ func parseSigningKey(secret string) (key []byte, err error) {
 	return key, nil
 }
 
-// webhookSignature signs a payload as the Standard Webhooks specification defines.
 func webhookSignature(key []byte, id, timestamp string, payload []byte) string {
 	mac := hmac.New(sha256.New, key)
 	fmt.Fprintf(mac, "%s.%s.%s", id, timestamp, payload)

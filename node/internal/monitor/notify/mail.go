@@ -75,8 +75,7 @@ func (t Target) sendMailTo(ctx context.Context, n api.Notification, mailboxes ..
 	return nil
 }
 
-// mailClient returns an SMTP client whose connection is closed when ctx ends. The library's own connection would stay open after that, and after a
-// failed login.
+// mailClient returns an SMTP client whose connection is closed when ctx ends. The library would leave it open then, and after a failed login.
 func (t Target) mailClient(ctx context.Context) (*mail.Client, error) {
 	u, password := t.mailServer()
 	config := t.tlsConfig(u.Hostname())

@@ -72,7 +72,6 @@ func (t Target) send(ctx context.Context, n api.Notification) error {
 	return &Error{Reason: "the release of this node does not support this kind of alert receiver"}
 }
 
-// redactedError converts err to an *Error whose text contains no addresses or secrets.
 func (t Target) redactedError(ctx context.Context, err error) *Error {
 	if e, ok := errors.AsType[*Error](err); ok {
 		return e

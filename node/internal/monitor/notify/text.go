@@ -15,7 +15,6 @@ const (
 	timeLayout    = "2006-01-02 15:04 MST"
 )
 
-// messageEntry is one alert in a notification's text, with its heading.
 type messageEntry struct {
 	api.Alert        // has no ID if it is a root cause that is not itself an alert of this notification
 	heading   string // usually the severity; a root cause gets the severity of its most urgent consequence
@@ -65,7 +64,6 @@ func formatTitle(label string, n api.Notification) string {
 	return health.PlainText(text, maxTitleBytes)
 }
 
-// formatEntry describes one alert in plain text.
 func formatEntry(a messageEntry) string {
 	text := strings.TrimSpace(a.heading+" "+a.System) + ": " + a.Message + "\n"
 	since := a.Since.UTC().Format(timeLayout)

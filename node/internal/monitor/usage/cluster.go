@@ -76,7 +76,6 @@ func visibleConsumers(all []api.ConsumerUsage, node string, shown func(system st
 	return out
 }
 
-// joinSites sums the request statistics of all nodes by service.
 func joinSites(all []Site, shown func(system string) bool) []api.SiteUsage {
 	sums := map[usageSubject]Histogram{}
 	for _, site := range all {

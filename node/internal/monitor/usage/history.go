@@ -10,8 +10,7 @@ import (
 
 const stepsInMinute = int(time.Minute / Step)
 
-// recentHistory aggregates measurements into steps of 15 seconds (Step) and into minutes. Steps are numbered on the monotonic clock, from the start
-// of a minute.
+// recentHistory sums measurements into steps of 15 seconds and into minutes. Steps are numbered on the monotonic clock, from a full minute.
 type recentHistory struct {
 	origin       time.Time
 	number       int            // number of the last finished step
@@ -31,7 +30,6 @@ func newRecentHistory(now time.Time) *recentHistory {
 	return h
 }
 
-// currentStepEnd returns when the unfinished step ends.
 func (h *recentHistory) currentStepEnd() time.Time {
 	return h.origin.Add(time.Duration(h.number+1) * Step)
 }

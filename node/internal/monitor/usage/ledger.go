@@ -114,8 +114,7 @@ type lastSeenStart struct {
 	Start
 }
 
-// startRetention is how long a program run is remembered after the keeper last reported it. If it reappeared as a new run, all its CPU time would
-// count again.
+// startRetention is how long a program run is remembered after the keeper last reported it, so that its CPU time is not counted twice.
 const startRetention = time.Minute
 
 func newUsageLedger(node string, now time.Time) *usageLedger {
@@ -227,7 +226,6 @@ func (in *instanceAccount) countRestarts(n int, youngerThanAgent bool) {
 	in.restarts = n
 }
 
-// addIncrease adds the growth of a counter to a service's account.
 func (l *usageLedger) addIncrease(a *serviceAccount, m measure, before, now float64) {
 	more := max(0, now-before) // a counter can fall if a new keeper resumes from saved counts
 	if !l.hasBaseline {

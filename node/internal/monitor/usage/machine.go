@@ -19,8 +19,7 @@ const (
 	keepCgroupsValue    = "own-groups"
 )
 
-// machineCounters has the kernel's totals for the machine. If a control group around the agent limits a resource, that group's totals are used
-// instead.
+// machineCounters has the kernel's totals for the machine, or for the agent's enclosing control group if that limits the resource.
 type machineCounters struct {
 	totals        measureValues
 	cores, memory capacity.Limit

@@ -25,8 +25,7 @@ func measureOwnProcesses(others []int) (starts []Start) {
 	return starts
 }
 
-// agentProcessTree returns the PIDs of the agent and its descendants. It omits descendants with their own control groups, which are measured
-// separately.
+// agentProcessTree returns the PIDs of the agent and its descendants, except those with their own control groups, which are measured separately.
 func agentProcessTree(except []int) []int {
 	var ownBuf, buf [4096]byte
 	family := []int{os.Getpid()}

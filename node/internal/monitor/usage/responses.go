@@ -20,8 +20,7 @@ type siteKey struct {
 	host string
 }
 
-// add records the requests that have ended since the proxy's previous answer. The first answer of a proxy that is older than the agent serves only as
-// a baseline.
+// add records the requests that ended since the proxy's previous answer. The first answer of a proxy older than the agent is only a baseline.
 func (l *requestLedger) add(stats accesslog.Stats, into usageRows) {
 	if stats.Since.IsZero() {
 		return

@@ -33,10 +33,8 @@ func (s usageSubject) compare(o usageSubject) int {
 	return cmp.Or(cmp.Compare(s.System, o.System), cmp.Compare(s.Name, o.Name), cmp.Compare(s.work, o.work))
 }
 
-// usageRows holds each subject's values for one span of time.
 type usageRows map[usageSubject]*measureValues
 
-// getOrCreate returns the row of a subject, and adds an empty one if it is missing.
 func (r usageRows) getOrCreate(who usageSubject) *measureValues {
 	if r[who] == nil {
 		r[who] = new(unknownValues)
@@ -48,7 +46,6 @@ func (r usageRows) sortedSubjects() []usageSubject {
 	return slices.SortedFunc(maps.Keys(r), usageSubject.compare)
 }
 
-// sumOfConsumers returns the sum of all rows except that of the whole machine.
 func (r usageRows) sumOfConsumers() measureValues {
 	sum := unknownValues
 	for who, f := range r {

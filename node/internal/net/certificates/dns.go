@@ -103,7 +103,6 @@ func hostBeacon(s *state.State, host string) routing.Challenge {
 	return routing.Challenge{Token: fmt.Sprintf("isonomia-%x", sum[:16]), Answer: base64.RawURLEncoding.EncodeToString(sum[16:])}
 }
 
-// probeResult says how an IP address responds to a request for an HTTP challenge.
 type probeResult int
 
 const (

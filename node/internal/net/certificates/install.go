@@ -90,8 +90,7 @@ func (m *Manager) Install(ctx context.Context, index uint64) error {
 	return err
 }
 
-// install saves the node's certificates and sends them to the proxy. It returns the hosts whose newest key is missing; these keep their old
-// certificate.
+// install saves the node's certificates and sends them to the proxy. It returns the hosts that lack their newest key, and keep the old one.
 func (m *Manager) install(ctx context.Context, fetched map[string]routing.Certificate) (lacking []string, err error) {
 	m.installing.Lock()
 	defer m.installing.Unlock()

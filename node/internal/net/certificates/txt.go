@@ -48,7 +48,6 @@ func (j *hostJob) presentDNS(ctx context.Context, ch acme.Challenge) (doubt stri
 	return "", nil
 }
 
-// openRecord returns a handle for editing the host's TXT record at its DNS provider.
 func (j *hostJob) openRecord(by state.DNSProvider, record string) (*dnsprovider.Name, error) {
 	name, err := dnsprovider.Open(dnsprovider.Config{State: j.s, System: j.Have.System, Node: j.cfg.Node, Secret: j.secret, AllowRoot: j.cfg.AllowRoot}, by, record)
 	if errors.Is(err, dnsprovider.ErrHookUser) {

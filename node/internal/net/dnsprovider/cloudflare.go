@@ -72,7 +72,6 @@ func (c *cloudflareBackend) lookUp(ctx context.Context) (zone string, records []
 	return "", nil, fmt.Errorf("the token in secret %s cannot read any Cloudflare zone that contains %s", c.secretName, c.name)
 }
 
-// cloudflareResponse has the fields of an API response that the libdns provider does not check.
 type cloudflareResponse struct {
 	Result json.RawMessage `json:"result"`
 	Info   struct {

@@ -35,7 +35,6 @@ const (
 	typeTXT   = "TXT"
 )
 
-// backend reads and writes the records of one DNS name at one kind of provider.
 type backend interface {
 	libdns.RecordAppender
 	libdns.RecordDeleter
@@ -142,8 +141,7 @@ func (n *Name) Delete(ctx context.Context, values []string) error {
 	return n.redactedError(err)
 }
 
-// ReplaceAlias replaces a CNAME with address records, because DNS allows no other record beside a CNAME. If the provider refuses the addresses, the
-// CNAME stays.
+// ReplaceAlias replaces a CNAME with address records, since DNS allows no other record beside it. If they are refused, the CNAME stays.
 func (n *Name) ReplaceAlias(ctx context.Context, alias, values []string, ttl time.Duration) error {
 	return n.redactedError(n.backend.replaceAlias(ctx, n.zone, n.toLibdnsRecords(alias, 0), n.toLibdnsRecords(values, ttl)))
 }

@@ -30,7 +30,6 @@ const (
 
 const hookTimeout = 2 * time.Minute
 
-// hookBackend edits DNS records by running a program that an administrator has configured.
 type hookBackend struct {
 	errorPrefix string
 	command     runner.Command

@@ -18,7 +18,6 @@ import (
 // tsigFudgeSeconds is how far the clocks of the leader and the name server may differ. RFC 8945 recommends this value.
 const tsigFudgeSeconds = 300
 
-// rfc2136Backend changes a DNS zone by dynamic updates, signed with TSIG.
 type rfc2136Backend struct {
 	state.DNSProvider
 	client     dns.Client

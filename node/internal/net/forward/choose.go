@@ -25,7 +25,6 @@ const (
 	upstreamUnreachable
 )
 
-// candidateUpstream is an upstream to which a client connection may be forwarded, with its health.
 type candidateUpstream struct {
 	routing.Upstream
 	health upstreamHealth
@@ -41,7 +40,6 @@ func chooseUpstream(all []candidateUpstream, turn uint32) candidateUpstream {
 	return equal[turn%uint32(len(equal))]
 }
 
-// dialHistory remembers how the recent connection attempts to a node went.
 type dialHistory struct {
 	mu    sync.Mutex
 	took  time.Duration // duration of the last attempt that the node answered

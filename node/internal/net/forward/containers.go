@@ -56,7 +56,6 @@ func (f *Forwarder) ServeSlotDatagrams(ctx context.Context, socket *net.UDPConn,
 	f.serveDatagrams(ctx, socket, slotAddressDecoder(index))
 }
 
-// dialContainerPort connects to an undeclared port of a container on this node.
 func (f *Forwarder) dialContainerPort(req Request) (net.Conn, error) {
 	r := f.table.Load().byTarget[req.Target]
 	if r == nil {

@@ -29,7 +29,6 @@ type flowKey struct {
 	route  destination
 }
 
-// udpFlow is the exchange of datagrams between one client socket and one route.
 type udpFlow struct {
 	key    flowKey
 	queue  chan []byte // datagrams from the client, each with its length prefix
@@ -39,7 +38,6 @@ type udpFlow struct {
 	place  *list.Element
 }
 
-// udpFlowTable tracks the flows of one listening UDP socket.
 type udpFlowTable struct {
 	f      *Forwarder
 	socket *net.UDPConn

@@ -174,7 +174,6 @@ func (t *indexedTable) linkAddresses(node string) []string {
 	return t.Peers[node].Addresses
 }
 
-// upstreamOnNode returns the target's upstream on the given node, if there is one.
 func (t *indexedTable) upstreamOnNode(target routing.Target, node string) (routing.Upstream, bool) {
 	if r := t.byTarget[target]; r != nil {
 		for _, u := range r.Upstreams {

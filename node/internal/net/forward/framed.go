@@ -24,7 +24,6 @@ func addLengthPrefix(datagram []byte) []byte {
 	return append(binary.BigEndian.AppendUint16(make([]byte, 0, lengthPrefixBytes+len(datagram)), uint16(len(datagram))), datagram...)
 }
 
-// newDatagramStream wraps a UDP socket that is connected to an instance.
 func newDatagramStream(c *net.UDPConn) *datagramStream {
 	r := newLazyBufferReader(c)
 	return &datagramStream{Conn: c, send: func(b []byte) { _, _ = c.Write(b) }, close: func() { _ = c.Close() }, receive: func() ([]byte, error) {

@@ -69,8 +69,7 @@ func SharedTargets(s *state.State) (targets []routing.Target) {
 	return slices.Compact(targets)
 }
 
-// ServeShared is like ServeFront, but forwards every connection to target. It serves a shared port, or the port of a service that has moved off this
-// node.
+// ServeShared is like ServeFront, but forwards every connection to target. It serves a shared port, or the old port of a moved service.
 func (f *Forwarder) ServeShared(ctx context.Context, l net.Listener, target routing.Target) {
 	var conns sync.WaitGroup
 	defer conns.Wait()

@@ -41,7 +41,6 @@ func Credentials(node ed25519.PrivateKey) ([]byte, error) {
 	return append(pem.EncodeToMemory(&pem.Block{Type: "CERTIFICATE", Bytes: certificate}), pem.EncodeToMemory(&pem.Block{Type: "PRIVATE KEY", Bytes: private})...), nil
 }
 
-// tlsIdentity is the certificate that a proxy presents to other proxies.
 type tlsIdentity struct{ certificate tls.Certificate }
 
 func parseCredentials(text []byte) (*tlsIdentity, error) {

@@ -15,8 +15,7 @@ import (
 // parkAfterIdle is the minimum time that an idle direction of a connection keeps its goroutine.
 const parkAfterIdle = 100 * time.Millisecond
 
-// connPair copies between two connections like splice.Join, but an idle direction has no goroutine. Goroutine stacks would be half of an idle
-// connection's memory.
+// connPair copies between two connections like splice.Join, but without goroutines while idle. Their stacks would be half of its memory.
 type connPair struct {
 	ctx     context.Context
 	parking *idlePoller
@@ -62,7 +61,6 @@ func isParkable(c net.Conn) bool {
 	return false
 }
 
-// copyDirection copies from end i to the other end, until end i is idle or has ended.
 func (j *connPair) copyDirection(i int) {
 	from, to := j.ends[i], j.ends[1-i]
 	err := os.ErrDeadlineExceeded

@@ -19,8 +19,7 @@ import (
 // linkKeepAlive keeps NAT mappings alive, and gives up after 15 minutes, as TCP retransmissions do.
 var linkKeepAlive = net.KeepAliveConfig{Enable: true, Idle: 30 * time.Second, Interval: 30 * time.Second, Count: 30}
 
-// link is a TLS connection between two proxies that carries one client connection or UDP flow. A TLS close_notify means a half-close; any other end
-// means a reset.
+// link is a TLS connection between two proxies for one client connection or UDP flow. A close_notify is a half-close; any other end is a reset.
 type link struct {
 	net.Conn // the TCP socket; used only for addresses and deadlines
 	tls      *tls.Conn
@@ -210,6 +209,5 @@ func (r *recordBatcher) flush() error {
 	return err
 }
 
-// SetWriteDeadline ignores the five-second deadline that crypto/tls sets for close_notify. A half-close must wait for a slow reader just as data
-// does.
+// SetWriteDeadline ignores the five seconds that crypto/tls allows for close_notify. A half-close must wait for a slow reader, as data does.
 func (r *recordBatcher) SetWriteDeadline(time.Time) error { return nil }

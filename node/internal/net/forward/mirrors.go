@@ -28,7 +28,6 @@ var _ routing.Mirrors = (*Forwarder)(nil)
 // syncerKey identifies a syncer: the process that flushes a system's mirrored disk on one node.
 type syncerKey struct{ system, node string }
 
-// hasMirrorMoved reports whether the system's mirrored disk is now active on another node.
 func (k syncerKey) hasMirrorMoved(t *indexedTable) bool {
 	return cmp.Or(t.Mirrors[k.system], k.node) != k.node
 }

@@ -94,8 +94,7 @@ func (p *peer) openOverTCP(ctx context.Context, req Request) (*link, error) {
 	return l, err
 }
 
-// openOverMesh connects through the agents. It gives up once the probe finds that TCP works, because the mesh takes seconds to notice a missing
-// agent.
+// openOverMesh connects through the agents. It gives up once the probe finds that TCP works: the mesh takes seconds to notice a missing agent.
 func (p *peer) openOverMesh(ctx context.Context, req Request, probing context.Context) (*link, error) {
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
@@ -222,8 +221,7 @@ func (p *peer) dial(ctx context.Context, address string, timeout time.Duration) 
 	return l, nil
 }
 
-// startProbe tests in the background whether TCP reaches the node, unless a probe is running or has just run. The returned context ends with the
-// probe.
+// startProbe tests in the background whether TCP reaches the node, unless a probe is running or has just run. The context ends with the probe.
 func (p *peer) startProbe() (probing context.Context, began bool) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -247,8 +245,7 @@ func (p *peer) startProbe() (probing context.Context, began bool) {
 	return probing, true
 }
 
-// probeAddress tests the node's address i by sending an empty request. Only the refusal of that request proves that the other end accepted this
-// node's certificate.
+// probeAddress tests the node's address i with an empty request. Only its refusal proves that the other end accepted this node's certificate.
 func (p *peer) probeAddress(ctx context.Context, i int) bool {
 	l, err := p.dial(ctx, p.addresses[i], handshakeTimeout)
 	if err != nil {

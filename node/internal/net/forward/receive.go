@@ -28,7 +28,6 @@ const (
 
 var errHandedOver = errors.New("the connection was handed over to a mirror's replication relay")
 
-// linkServer accepts the TLS connections (links) of other nodes' proxies.
 type linkServer struct {
 	f         *Forwarder
 	tls       *tls.Config
@@ -80,8 +79,7 @@ func (s *linkServer) knownSourceHost(c net.Conn) string {
 	return ""
 }
 
-// handshakeAndReadRequest authenticates a link and returns its node and request line. A mirror's replication connection is handed to its relay
-// instead.
+// handshakeAndReadRequest authenticates a link, and returns its node and request. A mirror's replication connection goes to its relay instead.
 func (s *linkServer) handshakeAndReadRequest(ctx context.Context, l *link, source string) (node, line string, err error) {
 	defer context.AfterFunc(ctx, l.Reset)()
 	leave := s.trackPending(source, l, 2*handshakeTimeout)
@@ -105,8 +103,7 @@ func (s *linkServer) handshakeAndReadRequest(ctx context.Context, l *link, sourc
 	return node, line, err
 }
 
-// trackPending adds a link to a bounded queue of links without a request. A full queue resets its oldest link, so that silent links cannot lock
-// others out.
+// trackPending adds a link to a bounded queue of links without a request. A full queue resets its oldest, so silent links lock nobody out.
 func (s *linkServer) trackPending(queue string, l *link, timeout time.Duration) (leave func()) {
 	_ = l.SetDeadline(time.Now().Add(timeout))
 	var oldest *link

@@ -78,7 +78,6 @@ func (f *Forwarder) askSender(ctx context.Context, node string, c routing.Connec
 	return routing.SenderUnknown
 }
 
-// answerSenderQuestion answers another node's askSender: it says who on this node opened c.
 func (f *Forwarder) answerSenderQuestion(c routing.Connection) Refusal {
 	return Refusal(senderAnswerPrefix + handoff.AskSender(f.cfg.Dir, c))
 }

@@ -9,8 +9,7 @@ import (
 
 const (
 	maxConnections = 65536
-	// One connection is allowed per memoryPerConnection bytes of the machine's memory. A connection takes about 25 kB, and one service may use half
-	// of the limit.
+	// One connection is allowed per memoryPerConnection bytes of memory. A connection takes about 25 kB, and one service may use half of the limit.
 	memoryPerConnection = 64 << 10
 )
 
@@ -25,8 +24,7 @@ func defaultMaxConnections() int {
 	return int(min(limit.Cur/3, uint64(most)))
 }
 
-// connLimiter limits the connections that a node forwards. A service may hold only as many as are still free, so one service's clients cannot lock
-// out another's.
+// connLimiter limits the connections that a node forwards. A service may hold only as many as are still free, so it cannot lock out the others.
 type connLimiter struct {
 	mu    sync.Mutex // guards the fields below
 	free  int

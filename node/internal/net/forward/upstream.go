@@ -30,7 +30,6 @@ const (
 
 var errUpstreamRemoved = errors.New("the instance has just stopped receiving new connections")
 
-// dialResult is the result of one attempt to connect to an upstream.
 type dialResult struct {
 	upstream routing.Upstream
 	stream   Stream
@@ -135,8 +134,7 @@ func (s *upstreamSearch) recordFailure(o dialResult) {
 	}
 }
 
-// startDial tries an upstream in the background. The attempt continues after ctx ends, so that later clients benefit from what it learns about the
-// node.
+// startDial tries an upstream in the background. The attempt continues after ctx ends, so that later clients benefit from its result.
 func (f *Forwarder) startDial(ctx context.Context, req Request, u routing.Upstream, results chan<- dialResult) {
 	req.Node, req.Insist = u.Node, u.LastResort
 	f.goBackground(func() {

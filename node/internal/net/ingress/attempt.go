@@ -19,7 +19,6 @@ const (
 	crashDetectionDelay = 50 * time.Millisecond
 )
 
-// upstreamAttempt is one try at sending a request over a connection to an instance.
 type upstreamAttempt struct {
 	*upstreamConn
 	reused      bool
@@ -42,7 +41,6 @@ type attemptFailure struct {
 	resetBefore    bool  // an earlier attempt of this request got a TCP reset
 }
 
-// retryPolicy says whether, and to which instance, a failed request is sent again.
 type retryPolicy int
 
 const (
@@ -122,7 +120,6 @@ func (x *exchange) sendWithRetries(r *http.Request, s *upstreamSelection, connec
 	return nil, err
 }
 
-// isStillRouted reports whether the instance behind a connection is still part of its route.
 func (b *balancer) isStillRouted(c *upstreamConn) bool {
 	route, _, _ := b.route(c.pool.destination)
 	return slices.ContainsFunc(route.Upstreams, c.isConnectedTo)

@@ -70,7 +70,6 @@ func (x *exchange) authenticate() (admitted bool, _ *requestError) {
 	return true, nil
 }
 
-// authRequest asks a forward-auth server whether a client's request is allowed.
 type authRequest struct {
 	exchange *exchange
 	auth     *state.ForwardAuth

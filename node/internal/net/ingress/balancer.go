@@ -26,7 +26,6 @@ const (
 	maxRedialDelay   = time.Second
 )
 
-// balancer chooses an instance for each request, and provides a connection to it.
 type balancer struct {
 	dialer  routing.Dialer
 	limits  limits
@@ -135,8 +134,7 @@ func (b *balancer) tryUpstreams(ctx context.Context, s *upstreamSelection, upstr
 	return nil, nil
 }
 
-// pickUpstream picks the best upstream and counts the request as in flight there. It returns its index, its pool, and a pooled connection if one is
-// usable.
+// pickUpstream counts the request as in flight at the best upstream. It returns that upstream's index and pool, and a usable connection, if any.
 func (b *balancer) pickUpstream(s *upstreamSelection, upstreams []routing.Upstream) (int, *connPool, *upstreamConn) {
 	now := time.Now()
 	b.mu.Lock()
@@ -160,8 +158,7 @@ func (b *balancer) pickUpstream(s *upstreamSelection, upstreams []routing.Upstre
 	if slices.Contains(s.failedNodes, bestPool.node) { // dial anew, because the other pooled connections to this node may be dead too
 		return best, bestPool, nil
 	}
-	// A request that cannot be retried must avoid a connection to a machine that has just died: it would hang until the failover, and then count as
-	// sent.
+	// A request that cannot be retried must avoid a machine that has just died: it would hang until the failover, and then count as sent.
 	needsSignOfLife := s.exclusive && !s.repeatable && upstreams[best].Distance > 0
 	if needsSignOfLife && bestPool.retireIfNotRecentlyUsed(now) {
 		return best, bestPool, nil
@@ -169,7 +166,6 @@ func (b *balancer) pickUpstream(s *upstreamSelection, upstreams []routing.Upstre
 	return best, bestPool, bestPool.takeConn(upstreams[best], now)
 }
 
-// upstreamRank is a sort key for upstreams; the lowest is the best.
 type upstreamRank [4]int
 
 func (r upstreamRank) compare(other upstreamRank) int { return slices.Compare(r[:], other[:]) }

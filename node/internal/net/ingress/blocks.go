@@ -15,7 +15,6 @@ const (
 	blocksPerDiskCheck = 16 // blocks by which a spool file grows between two checks of the free disk space
 )
 
-// spoolBlock is a fixed-size piece of a buffered body, held in memory or in a file.
 type spoolBlock struct {
 	memory []byte
 	file   *os.File
@@ -69,8 +68,7 @@ type blockStore struct {
 	freeMemory, freeDisk []*spoolBlock
 }
 
-// newBlockStore reserves memory for spool.fill's buffer and for one block, so that a spool can always make progress. It returns nil if the budget is
-// used up.
+// newBlockStore reserves memory for spool.fill's buffer and one block, so that a spool can always progress. It returns nil if there is no room.
 func (b *spoolBudget) newBlockStore(h quotaAccount) *blockStore {
 	if !b.memory.tryAcquire(h) {
 		return nil

@@ -108,8 +108,7 @@ func (s *Server) certificateForHello(hello *tls.ClientHelloInfo) (*tls.Certifica
 	return nil, nil
 }
 
-// selfSignedCertificate is served to a trusted CDN until the first real certificate exists, because the CDN may forward the CA's challenge only over
-// HTTPS.
+// selfSignedCertificate is served to a trusted CDN until a real certificate exists, because the CDN may pass the CA's challenge only by HTTPS.
 var selfSignedCertificate = sync.OnceValues(func() (*tls.Certificate, error) {
 	key, err := ecdsa.GenerateKey(elliptic.P256(), rand.Reader)
 	if err != nil {

@@ -11,7 +11,6 @@ import (
 	"github.com/isonomia-mesh/isonomia/internal/net/routing"
 )
 
-// connOrigin describes where a client connection comes from.
 type connOrigin struct {
 	peer    netip.Addr
 	proxied netip.Addr // the client address from a PROXY protocol header; each site decides whether to trust it
@@ -25,7 +24,6 @@ func (s *Server) newOrigin(c routing.Connection) connOrigin {
 
 type connOriginKey struct{}
 
-// clientInfo describes who sent a request.
 type clientInfo struct {
 	address         netip.Addr
 	https           bool // the client used HTTPS for its first hop

@@ -28,8 +28,7 @@ func (x *exchange) respond(write func(http.ResponseWriter)) {
 	}))(gzipOutputWriter{x}, x.request)
 }
 
-// compressingWriter sends a response through gzhttp only if it is compressible. gzhttp would delay the headers of an event stream until its first
-// byte.
+// compressingWriter sends only compressible responses through gzhttp, which would delay the headers of an event stream until its first byte.
 type compressingWriter struct {
 	*exchange
 	encoder http.ResponseWriter

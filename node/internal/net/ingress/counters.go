@@ -13,7 +13,6 @@ import (
 
 type metricSeriesKey struct{ system, site, service string }
 
-// requestCounters holds the request metrics of a Server.
 type requestCounters struct {
 	since  time.Time
 	recent accesslog.Recent
@@ -27,8 +26,7 @@ func newCounters() *requestCounters {
 	return &requestCounters{since: time.Now(), failures: map[accesslog.Failure]uint64{}}
 }
 
-// resetSeries creates a metric series for each site and service, and drops all others. Starting at zero lets a computed rate include the first
-// request.
+// resetSeries creates a metric series for each site and service, and drops all others. Starting at zero lets a rate include the first request.
 func (c *requestCounters) resetSeries(sites []routing.Site) {
 	c.mu.Lock()
 	defer c.mu.Unlock()

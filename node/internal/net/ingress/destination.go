@@ -73,7 +73,6 @@ func checkResolvedAddress(host, address string) error {
 	return fmt.Errorf("%s resolves to %s: if that is intended, write that address as the upstream", host, at.Addr())
 }
 
-// isPermanentTLSError reports whether a TLS handshake failed for a reason that retrying cannot fix.
 func isPermanentTLSError(err error) bool {
 	_, untrusted := errors.AsType[*tls.CertificateVerificationError](err)
 	_, noTLS := errors.AsType[tls.RecordHeaderError](err)

@@ -10,7 +10,7 @@ import (
 const (
 	// slowClientThreshold is the total time that a response may wait for its client before the rest is buffered. Fast clients need no buffer.
 	slowClientThreshold = 100 * time.Millisecond
-	maxReadAheadBytes   = 256 << 20
+	maxReadAhead        = 256 << 20
 )
 
 // isStream reports whether a response is an open-ended stream. Streams are not buffered, so that the sender feels the client's back-pressure.
@@ -33,7 +33,7 @@ type responseBody struct {
 }
 
 func (x *exchange) newResponseBody(r *http.Response) *responseBody {
-	return &responseBody{source: upstreamBody{r.Body, x}, waitBudget: slowClientThreshold, maySpool: !isStream(r) && r.ContentLength <= maxReadAheadBytes}
+	return &responseBody{source: upstreamBody{r.Body, x}, waitBudget: slowClientThreshold, maySpool: !isStream(r) && r.ContentLength <= maxReadAhead}
 }
 
 func (d *responseBody) Read(p []byte) (n int, err error) {
@@ -75,7 +75,7 @@ func (d *responseBody) stopTimer() {
 }
 
 func (d *responseBody) readAhead() {
-	s := d.source.exchange.newSpool(maxReadAheadBytes)
+	s := d.source.exchange.newSpool(maxReadAhead)
 	d.started <- s
 	if s != nil {
 		s.fill(d.source)

@@ -96,8 +96,7 @@ func (x *exchange) hasUnreadBody() bool {
 	return x.request.ProtoMajor == 1 && x.request.ContentLength != 0 && !x.body.ended.Load()
 }
 
-// finish sends the error response if there is one, releases all resources and logs the request. panicked is the handler's recovered panic value, or
-// nil.
+// finish sends the error response, if any, releases all resources and logs the request. panicked is the handler's recovered panic, or nil.
 func (x *exchange) finish(panicked any) {
 	if panicked != nil {
 		x.broken = true

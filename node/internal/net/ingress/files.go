@@ -61,8 +61,7 @@ func (x *exchange) serveFile(r *pathRule) *requestError {
 	if known := cmp.Or(extraMIMETypes[extension], mime.TypeByExtension(extension)); known != "" {
 		h.Set("Content-Type", known)
 	}
-	// The ETag comes from the package's hash, since a package never changes. Modification times would fail: after a rollback, the right file is the
-	// older one.
+	// The ETag comes from the package's hash. Modification times would not work: after a rollback, the right file is the older one.
 	h.Set("Etag", fmt.Sprintf(`"%x"`, hashOf(tree, *r.Files, name)))
 	h.Set("Cache-Control", "no-cache")
 	x.respond(func(w http.ResponseWriter) { http.ServeContent(w, x.request, "", time.Time{}, file) })

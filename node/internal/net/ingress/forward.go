@@ -12,7 +12,6 @@ import (
 	"github.com/isonomia-mesh/isonomia/model/state"
 )
 
-// forward proxies the request to a service, and copies the response to the client.
 func (x *exchange) forward(w http.ResponseWriter) {
 	proxy := httputil.ReverseProxy{
 		Rewrite: x.rewrite, Transport: x, BufferPool: &copyBuffers, ErrorLog: discardLog,

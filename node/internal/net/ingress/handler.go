@@ -64,8 +64,7 @@ func (x *exchange) isMisdirected() bool {
 	return named == nil || named.Hosts[0] != x.site.Hosts[0]
 }
 
-// httpsAuthority returns the host and port for a redirect to HTTPS. A client that used port 80 is sent to 443, even if a router maps these to other
-// ports.
+// httpsAuthority returns the host and port for a redirect to HTTPS. A client that used port 80 gets 443, even if a router remaps these ports.
 func (x *exchange) httpsAuthority() string {
 	port := "443"
 	if own := x.server.tlsPort.Load(); own != 0 && x.port != "" && x.port != "80" && !x.client.viaTrustedProxy {
@@ -119,8 +118,7 @@ func (x *exchange) serveRule(rule *pathRule) *requestError {
 	return nil
 }
 
-// checkAccessRules enforces allow lists, basic authentication and body limits. Addresses are checked first, so that a blocked client cannot guess
-// passwords.
+// checkAccessRules enforces allow lists, basic authentication and body limits. Addresses come first, so a blocked client cannot guess passwords.
 func (x *exchange) checkAccessRules() *requestError {
 	for _, guard := range x.match.guards {
 		if len(guard.Allow) > 0 && !prefixesContain(guard.Allow, x.client.address) {

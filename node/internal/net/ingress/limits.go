@@ -9,15 +9,15 @@ import (
 )
 
 const (
-	maxConnections              = 32768
-	maxRequestsAwaitingInstance = 8192
-	maxHeaderBytes              = 64 << 10
-	maxStreams                  = 250       // per HTTP/2 or HTTP/3 connection
-	maxSpoolMemoryBytes         = 256 << 20 // total memory of all spools (body buffers)
-	maxSpoolDiskBytes           = 1 << 30   // total size of the spools' files
-	maxConcurrentCompressions   = 256       // each compressed response takes about a megabyte of memory
-	minFlowWindowBytes          = 64 << 10
-	maxFlowWindowBytes          = 1 << 20
+	maxConnections     = 32768
+	maxHeld            = 8192
+	maxHeaderBytes     = 64 << 10
+	maxStreams         = 250       // per HTTP/2 or HTTP/3 connection
+	maxBuffered        = 256 << 20 // total memory of all spools (body buffers)
+	maxSpooled         = 1 << 30   // total size of the spools' files
+	maxCompressing     = 256       // each compressed response takes about a megabyte of memory
+	minFlowWindowBytes = 64 << 10
+	maxFlowWindowBytes = 1 << 20
 )
 
 // Each limit is the machine's memory divided by one of these sizes. A connection takes about 30 kB, or 50 to 80 kB with a request. Waiting requests
@@ -55,14 +55,13 @@ type limits struct {
 	drain       time.Duration // at shutdown, how long to wait for idle connections to send a last request, and for HTTP/3 to finish
 }
 
-// limitsForMemory returns the limits for a machine with the given bytes of memory.
 func limitsForMemory(memory int64) limits {
 	onePer := func(bytes, most int64) int { return int(min(memory/bytes, most)) }
 	l := limits{
 		connections: onePer(memoryPerConnection, maxConnections), requests: onePer(memoryPerRequest, maxConnections),
-		waiting: onePer(memoryPerWaitingRequest, maxConnections), held: onePer(memoryPerWaitingRequest, maxRequestsAwaitingInstance),
-		compressing: onePer(memoryPerCompressor, maxConcurrentCompressions), window: max(minFlowWindowBytes, onePer(memoryPerWindowByte, maxFlowWindowBytes)),
-		buffered: onePer(memoryPerBufferedByte, maxSpoolMemoryBytes), spooled: maxSpoolDiskBytes,
+		waiting: onePer(memoryPerWaitingRequest, maxConnections), held: onePer(memoryPerWaitingRequest, maxHeld),
+		compressing: onePer(memoryPerCompressor, maxCompressing), window: max(minFlowWindowBytes, onePer(memoryPerWindowByte, maxFlowWindowBytes)),
+		buffered: onePer(memoryPerBufferedByte, maxBuffered), spooled: maxSpooled,
 		header: 10 * time.Second, keepAlive: 2 * time.Minute, client: time.Minute, response: 5 * time.Minute, hold: time.Minute,
 		auth: 30 * time.Second, queue: 5 * time.Second, abandoned: 30 * time.Second, crossing: 25 * time.Millisecond,
 		poolIdle: time.Second, poolAge: routing.PoolAge, drain: 10 * time.Second,

@@ -22,7 +22,6 @@ const (
 	tlsOverloadAlert     = "\x15\x03\x03\x00\x02\x02\x50" // the TLS alert "internal error"; a handshake would cost too much
 )
 
-// limitedListener accepts TCP connections while the connection quota has room, and refuses the others.
 type limitedListener struct {
 	net.Listener
 	server  *Server

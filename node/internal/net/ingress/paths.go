@@ -6,7 +6,6 @@ import (
 	"strings"
 )
 
-// pathMatch is the result of matching a request path against a site's rules.
 type pathMatch struct {
 	rule *pathRule // the rule that serves the path; nil if none matches
 	rest string    // the path after the rule's prefix, as the client wrote it

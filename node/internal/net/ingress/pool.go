@@ -58,8 +58,7 @@ type upstreamSocket struct {
 	closing sync.Once
 }
 
-// Write delays returning an error until the response has been read. A service may reject an upload and close, and the transport would discard that
-// response.
+// Write delays an error until the response has been read. A service may reject an upload and close, and the transport would drop that response.
 func (s *upstreamSocket) Write(b []byte) (int, error) {
 	s.writes.Add(1)
 	n, err := s.Conn.Write(b)
@@ -137,7 +136,6 @@ func (p *connPool) retireIfNotRecentlyUsed(now time.Time) bool {
 	return true
 }
 
-// isReusableFor reports whether the connection may carry another request to u.
 func (c *upstreamConn) isReusableFor(u routing.Upstream, now time.Time) bool {
 	return c.isConnectedTo(u) && now.Before(c.expires) && (c.requests > 0 || now.Sub(c.lastUsed) < c.pool.idleTimeout)
 }

@@ -72,8 +72,7 @@ func (s *Server) admitQUIC(ctx context.Context, client *quic.ClientInfo, local n
 	return context.WithValue(ctx, connOriginKey{}, &from), nil
 }
 
-// afterHandshake starts looking up which service opened the connection. By the first request, the QUIC connection may have migrated to another
-// socket.
+// afterHandshake starts looking up which service opened the QUIC connection, because by the first request it may have moved to another socket.
 func (s *Server) afterHandshake(ctx context.Context, c *quic.Conn) context.Context {
 	go ctx.Value(connOriginKey{}).(*connOrigin).sender()
 	return s.withIdleTimer(ctx, c)

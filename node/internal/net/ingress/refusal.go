@@ -9,8 +9,7 @@ import (
 	"github.com/isonomia-mesh/isonomia/internal/net/accesslog"
 )
 
-// requestError is the reason why a request did not get a service's complete response. Its text is sent to clients, so it must reveal nothing
-// internal.
+// requestError is why a request did not get a service's complete response. Its text is sent to clients, so it must reveal nothing internal.
 type requestError struct {
 	status  int
 	failure accesslog.Failure

@@ -1,5 +1,4 @@
-// Package ingress is the reverse proxy that serves a node's sites over HTTP/1.1, HTTP/2 and HTTP/3, and passes their requests to services. See
-// DESIGN.md.
+// Package ingress is the reverse proxy that serves a node's sites over HTTP/1.1, 2 and 3, and passes their requests to services. See DESIGN.md.
 package ingress
 
 import (

@@ -9,7 +9,6 @@ import (
 	"github.com/isonomia-mesh/isonomia/internal/net/routing"
 )
 
-// siteIndex holds the sites that the node serves, indexed by host name.
 type siteIndex struct {
 	all             []routing.Site
 	byHost          map[string]*site

@@ -9,8 +9,7 @@ import (
 // unlimitedSpoolSize is the size of a spool that only the shared memory and disk budgets limit.
 const unlimitedSpoolSize = math.MaxInt
 
-// spool buffers a body in memory and on disk, and passes each byte to its reader as soon as it arrives. When it is full, it fills at the reader's
-// pace.
+// spool buffers a body in memory and on disk, and passes each byte on as soon as it arrives. When full, it fills at its reader's pace.
 type spool struct {
 	mu         sync.Mutex // guards the fields below and the blocks' positions; not held while bytes are copied
 	changed    sync.Cond
@@ -40,7 +39,6 @@ func (s *spool) update(change func()) {
 	s.changed.Broadcast()
 }
 
-// fill copies source into the spool, until source ends or the spool is closed.
 func (s *spool) fill(source io.Reader) {
 	var last *spoolBlock
 	buffer := make([]byte, blockSize)

@@ -21,8 +21,7 @@ func (x *exchange) noteWrite() {
 	}
 }
 
-// holdForSync delays a response's headers until the request's writes are on both nodes of the mirrored disk. It makes the end of a long body wait for
-// a second sync.
+// holdForSync delays a response's headers until the request's writes are synced to the mirrored disk. A long body's end waits for a second sync.
 func (x *exchange) holdForSync(r *http.Response) error {
 	if _, mirrored := x.server.mirrors.Mirror(x.write.System); !mirrored {
 		return nil

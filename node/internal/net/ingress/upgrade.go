@@ -23,7 +23,6 @@ func isHTTPUpgrade(upgrade string) bool {
 	return false
 }
 
-// upgradedConn is the client's side of a WebSocket or another upgraded connection.
 type upgradedConn struct {
 	net.Conn
 	ahead    *bufio.Reader // bytes that the client sent right after the upgrade request

@@ -22,7 +22,6 @@ func (u *uploadBody) maySpool() bool {
 	return x.request.ContentLength != 0 && x.match.rule.Protocol != state.UpstreamH2C
 }
 
-// bufferIfConfigured reads the request body before the service is contacted, if the rule asks for that.
 func (u *uploadBody) bufferIfConfigured(r *pathRule) *requestError {
 	x := u.exchange
 	chunked := x.request.ContentLength < 0
@@ -64,7 +63,6 @@ func (u *uploadBody) readAhead() {
 	}
 }
 
-// attach makes u the body of the outgoing request to the service.
 func (u *uploadBody) attach(out *http.Request) {
 	x := u.exchange
 	mayBeEmpty := out.ContentLength < 0 && isSafeMethod(out.Method) // HTTP/3 headers do not say whether a body follows

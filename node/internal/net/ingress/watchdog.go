@@ -6,7 +6,6 @@ import (
 	"time"
 )
 
-// activityFlags is a bit set of what a request is currently doing.
 type activityFlags = uint32
 
 const (
@@ -120,8 +119,7 @@ func (w *idleWatchdog) checkTimeout() {
 	}
 }
 
-// idleLimit returns how long the request may make no progress, and the error to report then. 0 means no limit, as for a response stream that has
-// begun.
+// idleLimit returns how long the request may make no progress, and the error to report then. 0 means no limit, as for a running response stream.
 func (w *idleWatchdog) idleLimit(doing activityFlags) (timeout time.Duration, cause *requestError) {
 	limits := &w.exchange.server.limits
 	switch {

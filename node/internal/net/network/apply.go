@@ -66,7 +66,6 @@ type appliedConfig struct {
 	names    lastSent[[]routing.Name]
 }
 
-// applier configures the proxy, the kernel and the hosts files for Network.Run.
 type applier struct {
 	appliedConfig
 	cfg           Config

@@ -18,7 +18,6 @@ const (
 	lookupInterval = time.Minute
 )
 
-// hostAddressCache caches the IP addresses of nodes that are known by a DNS name.
 type hostAddressCache struct {
 	lookUp   func(ctx context.Context, host string) []netip.Addr
 	known    map[string][]netip.Addr

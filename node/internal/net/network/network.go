@@ -1,5 +1,4 @@
-// Package network configures a node's proxy, kernel rules and hosts files from the cluster State, so that traffic reaches the right service. See
-// ../proxy/DESIGN.md.
+// Package network configures a node's proxy, kernel rules and hosts files from the cluster State. See ../proxy/DESIGN.md.
 package network
 
 import (
@@ -106,8 +105,7 @@ func (n *Network) KeeperRenewed() {
 	}
 }
 
-// Await returns when a State passed to Follow has been applied, or applying it has failed. A failure is reported as a problem of the node, and stops
-// no service.
+// Await returns when a State passed to Follow has been applied, or that has failed. A failure is reported as a problem, and stops no service.
 func (n *Network) Await(ctx context.Context, s *state.State) {
 	for {
 		n.mu.Lock()

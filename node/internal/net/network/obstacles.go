@@ -30,7 +30,6 @@ func (n *Network) Obstacles(ctx context.Context) (obstacles []state.Obstacle, kn
 	return obstacles, known
 }
 
-// canServeHTTPS reports whether this node listens for HTTPS and has a certificate for host.
 func (n *Network) canServeHTTPS(host string) bool {
 	n.mu.Lock()
 	defer n.mu.Unlock()

@@ -64,8 +64,7 @@ func (p *proxyProcess) controlHandler() http.Handler {
 	return mux
 }
 
-// CutOff asks the active proxy which of its sites have instances that it cannot reach. running is false if no proxy runs, or if the proxy is of an
-// earlier release.
+// CutOff asks the active proxy which sites have instances that it cannot reach. running is false if no proxy, or only an older release, runs.
 func (h Home) CutOff(ctx context.Context) (obstacles []state.Obstacle, running bool, err error) {
 	answers, err := h.requestAllProxies(ctx, http.MethodGet, "/cut-off", nil)
 	for _, answer := range answers {

@@ -61,8 +61,7 @@ func parseSlotSocketName(socket string) (index int, ok bool) {
 	return index, ok && err == nil
 }
 
-// SharedSocket returns the name of the proxy socket for a shared port (open on every node), or for the port of a service that has moved off this
-// node.
+// SharedSocket returns the name of the proxy socket for a shared port (open on every node), or for the old port of a moved service.
 func SharedSocket(t routing.Target) string {
 	b, _ := json.Marshal(t) // cannot fail: a Target has only strings
 	return sharedSocketPrefix + string(b)

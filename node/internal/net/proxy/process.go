@@ -26,7 +26,6 @@ import (
 // maxDrainTime is how long a replaced proxy keeps its connections open. Most database connection pools renew their connections within this time.
 const maxDrainTime = time.Hour
 
-// proxyProcess combines the forwarder, the ingress and the DNS resolver of a running proxy.
 type proxyProcess struct {
 	log      *slog.Logger
 	forward  *forward.Forwarder
@@ -37,8 +36,7 @@ type proxyProcess struct {
 	serving  sync.WaitGroup
 }
 
-// newProxyProcess loads the configuration files from the working directory. A damaged file disables only what depends on it, until the agent resends
-// it.
+// newProxyProcess loads the configuration files from the working directory. A damaged file disables only its own features, until it is resent.
 func newProxyProcess(log *slog.Logger) (*proxyProcess, error) {
 	credentials, err := os.ReadFile(string(FileIdentity))
 	if err != nil {

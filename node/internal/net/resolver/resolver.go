@@ -16,11 +16,11 @@ import (
 )
 
 const (
-	maxPendingForwards = 256              // queries of one system that may wait for an upstream server at the same time
-	maxUpstreams       = 3                // the same limit as in glibc
-	upstreamTimeout    = 15 * time.Second // longer than DNS clients usually wait
-	nextUpstreamAfter  = 2 * time.Second
-	maxDatagramBytes   = 4096
+	maxForwards       = 256              // queries of one system that may wait for an upstream server at the same time
+	maxUpstreams      = 3                // the same limit as in glibc
+	upstreamTimeout   = 15 * time.Second // longer than DNS clients usually wait
+	nextUpstreamAfter = 2 * time.Second
+	maxDatagramBytes  = 4096
 )
 
 // Resolver answers DNS queries.
@@ -35,8 +35,7 @@ type Resolver struct {
 	forwards map[string]int // number of forwarded queries in flight, by system
 }
 
-// New returns a Resolver that knows no names yet. upstreams returns the servers (HOST:PORT) for all other names; if it is nil, other names do not
-// exist.
+// New returns a Resolver without names. upstreams returns the servers (HOST:PORT) for all other names; if it is nil, other names do not exist.
 func New(upstreams func() []string) *Resolver {
 	r := &Resolver{upstreams: upstreams, forwards: map[string]int{}}
 	r.SetNames(nil)
@@ -134,7 +133,7 @@ func packReply(network string, query, reply *dns.Msg) []byte {
 func (r *Resolver) tryAddForwards(system string, by int) bool {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	if r.forwards[system]+by > maxPendingForwards {
+	if r.forwards[system]+by > maxForwards {
 		return false
 	}
 	if r.forwards[system] += by; r.forwards[system] == 0 {

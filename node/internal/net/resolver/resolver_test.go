@@ -86,7 +86,7 @@ func TestASilentUpstreamHoldsUpNoService(t *testing.T) {
 			t.Fatalf("%s in %s: got %s, want %s", name, system, got, want)
 		}
 	}
-	for range maxPendingForwards {
+	for range maxForwards {
 		ask("shop", "example.org.", "waits")
 	}
 	ask("shop", "example.org.", "SERVFAIL")

@@ -34,7 +34,6 @@ func (m *Manager) LeadAddresses(ctx context.Context, _ uint64) {
 	}, func() stepFunc[string] { return (&addressMover{Manager: m}).step })
 }
 
-// addressMover assigns one floating IP address to a node.
 type addressMover struct {
 	*Manager
 	routesWhenUp routingInputs // the routing inputs when the address's node was last seen up
@@ -72,8 +71,7 @@ func (v *addressMover) step(ctx context.Context, ip string) (wake time.Time) {
 	return wake
 }
 
-// servesWithoutAgent reports whether a node's agent is down while its proxy still serves. That proxy gets no updates, so the routes must be
-// unchanged.
+// servesWithoutAgent reports whether a node's agent is down while its proxy still serves, and the routes have not changed since then.
 func (v *addressMover) servesWithoutAgent(ctx context.Context, s *state.State, holder string) bool {
 	n := s.Nodes.At(holder)
 	return n.Down && !n.Off && !n.Draining && s.IsMember(holder) && v.routesWhenUp == stateInputsOf(s).routingInputs && v.cfg.Answers(ctx, s, holder)

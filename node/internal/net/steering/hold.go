@@ -16,8 +16,7 @@ import (
 // claimRefreshInterval is how often the agent confirms this node's floating addresses to the keeper (process supervisor).
 const claimRefreshInterval = time.Second
 
-// Hold keeps the keeper (process supervisor) informed of this node's roles for the floating addresses, until ctx ends. It sets no timer while there
-// are none.
+// Hold tells the keeper (process supervisor) which floating addresses this node should hold, until ctx ends. Without any, it sets no timer.
 func (m *Manager) Hold(ctx context.Context) error {
 	changed, stop := m.cfg.Changes()
 	defer stop()

@@ -57,7 +57,6 @@ type rateLimitedHost struct {
 	limit *semaphore.Weighted
 }
 
-// recordUpdater keeps the DNS records of one host up to date.
 type recordUpdater struct {
 	*Manager
 	rateLimitedHost
@@ -127,8 +126,7 @@ func (r *recordUpdater) planChange(s *state.State, live []string) (inUse map[str
 	return inUse, change, fmt.Sprint(plan.ProviderInputs(s, r.System, r.Ingress.DNS.Provider), r.Ingress.DNS.TTL, wanted, foreign), wake
 }
 
-// commitRecords stores next in State, with the values that are in use or may still be cached by resolvers. It returns when the first cached value
-// expires.
+// commitRecords stores next in State, with the values that are in use or may be cached by resolvers. It returns when the first of these expires.
 func (r *recordUpdater) commitRecords(ctx context.Context, next state.DNSRecords, inUse map[string]string) (wake time.Time, err error) {
 	next.Own, wake = r.tenure.Own(next.Own, inUse, r.Ingress.DNS.TTL, time.Now())
 	have, known := r.cfg.Known().DNSRecords.Get(r.Host)

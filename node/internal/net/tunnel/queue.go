@@ -21,7 +21,6 @@ func (b *Budget) window() int {
 	return int(min(max((totalBudgetBytes-b.used.Load())/freeBudgetDivisor, minWindowBytes), maxWindowBytes))
 }
 
-// segmentQueue buffers the segments of one direction until they are delivered.
 type segmentQueue struct {
 	budget   *Budget
 	segments []frame

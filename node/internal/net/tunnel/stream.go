@@ -62,8 +62,7 @@ func (t *Tunnel) detach() {
 	}
 }
 
-// sendLoop writes f and all later frames to the stream. After a write error it leaves the stream open, because receiveLoop may still have frames to
-// read.
+// sendLoop writes f and all later frames to the stream. After an error it leaves the stream open, because receiveLoop may have frames to read.
 func (t *Tunnel) sendLoop(c *attachedStream, f frame) {
 	due := func() bool {
 		switch {

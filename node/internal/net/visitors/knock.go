@@ -21,15 +21,13 @@ const (
 	probeCacheTTL     = 2 * time.Second        // how long the result of a health probe is reused
 )
 
-// healthProbe is the cached health of the proxy on a node whose agent is down.
 type healthProbe struct {
 	serves bool
 	at     time.Time
 	done   chan struct{} // closed when the running probe ends; nil if none is running
 }
 
-// ServesAlone reports whether the proxy of a node whose agent is down still serves clients. It probes the ingress's health path, and caches the
-// result.
+// ServesAlone reports whether the proxy of a node whose agent is down still serves clients, according to a cached probe of its health path.
 func (w *Watch) ServesAlone(ctx context.Context, s *state.State, node string) bool {
 	w.mu.Lock()
 	k := cmp.Or(w.healthProbes[node], &healthProbe{})

@@ -8,8 +8,7 @@ import (
 // maxMachineAddresses limits the result of MachineAddresses, because a machine with many containers has many IP addresses.
 const maxMachineAddresses = 64
 
-// MachineAddresses returns the IP addresses at which outside clients could reach this machine. DNS often points to another address than the one that
-// the cluster uses.
+// MachineAddresses returns the IP addresses at which outside clients could reach this machine. They often differ from its cluster address.
 func MachineAddresses() (found []netip.Addr, err error) {
 	all, err := net.InterfaceAddrs()
 	for _, a := range all {

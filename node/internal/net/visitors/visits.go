@@ -29,7 +29,6 @@ const (
 	KnockPatience = probeTimeout + 2*time.Second
 )
 
-// probeResults holds the latest results of one runPeriodicProbes loop.
 type probeResults struct {
 	latest  atomic.Pointer[serving.Findings]
 	changed chan struct{} // signals new results; has capacity 1, or is nil
@@ -169,7 +168,6 @@ func dialGlobalUnicast(addresses []netip.Addr) redirects.Dial {
 	}
 }
 
-// filterConcurrently returns the elements that pass test, running at most atOnce tests at a time.
 func filterConcurrently[T any](all []T, atOnce int, test func(T) bool) (passed []T) {
 	results := make([]bool, len(all))
 	var tests errgroup.Group

@@ -1,0 +1,180 @@
+package certs
+
+import (
+	"cmp"
+	"crypto/sha256"
+	"fmt"
+	"net/netip"
+	"slices"
+	"strings"
+
+	"github.com/isonomia-mesh/isonomia/model/state"
+)
+
+// Special values of state.ACMESettings.Directory, the URL of the certificate authority (CA).
+const (
+	LetsEncrypt        = "https://acme-v02.api.letsencrypt.org/directory" // the default CA
+	LetsEncryptStaging = "https://acme-staging-v02.api.letsencrypt.org/directory"
+	LocalDirectory     = "local" // turns ACME off, so that the cluster's local CA signs all certificates
+)
+
+// CertificateNeed says how a host name gets its TLS certificate. It is the zero value for a host that needs no certificate.
+type CertificateNeed struct {
+	Host    string
+	System  string
+	Ingress state.Ingress
+	Source  state.CertificateSource
+	Origin  string // identifies the issuer, as in state.IssuedCertificate
+	Inputs  string // digest of the settings and secrets that an order depends on, as in state.CertificateFailure
+}
+
+// ByHTTP reports whether the CA validates the host name by connecting to it, rather than through DNS.
+func (n CertificateNeed) ByHTTP() bool {
+	_, byDNS := n.Ingress.Challenger()
+	return n.Source == state.FromACME && !byDNS && !strings.HasPrefix(n.Host, "*.")
+}
+
+// CertificateNeeds returns the certificates that the current and pending ingresses need, by host name.
+func CertificateNeeds(s *state.State) map[string]CertificateNeed {
+	needs := map[string]CertificateNeed{}
+	for name, sys := range s.Systems.Refs("") {
+		for _, need := range certificateNeedsOfIngresses(s, name, sys.AllIngresses()) {
+			if inForce, twice := needs[need.Host]; twice { // The current ingress decides, but the nodes of the pending ingress already get the private key.
+				coming := need.Ingress.Nodes
+				if need = inForce; len(coming) == 0 {
+					need.Ingress.Nodes = nil
+				} else if len(need.Ingress.Nodes) > 0 {
+					need.Ingress.Nodes = slices.Concat(need.Ingress.Nodes, coming)
+				}
+			}
+			needs[need.Host] = need
+		}
+	}
+	return needs
+}
+
+func certificateNeedsOfIngresses(s *state.State, system string, ingresses []state.Ingress) (needs []CertificateNeed) {
+	issuers := s.Cluster.Issuers
+	directory := cmp.Or(issuers.Settings.Directory, LetsEncrypt)
+	for _, in := range ingresses {
+		secrets := digestTLSSecretVersions(s, system, in.TLS)
+		for _, host := range in.Hosts {
+			n := CertificateNeed{Host: host, System: system, Ingress: in, Source: state.FromACME, Origin: directory}
+			switch {
+			case in.TLS.Mode == state.TLSOff:
+				continue
+			case in.TLS.Mode == state.TLSOwn:
+				n.Source, n.Origin = state.FromSecrets, secrets
+			case in.TLS.Mode == state.TLSLocal || !canCAIssueFor(directory, host):
+				n.Source, n.Origin = state.FromLocalCA, LocalOrigin(issuers.Local)
+			}
+			n.Inputs = shortDigest(n.Source, issuers.Settings.Revision, secrets, in.TLS, in.Nodes)
+			if by, byDNS := in.Challenger(); byDNS && in.TLS.DNSHook == "" {
+				n.Inputs = shortDigest(n.Inputs, ProviderInputs(s, system, by))
+			}
+			needs = append(needs, n)
+		}
+	}
+	return needs
+}
+
+// LocalOrigin returns the Origin of the certificates that a local CA signs.
+func LocalOrigin(ca state.LocalCA) string { return shortDigest(ca.Root) }
+
+func digestTLSSecretVersions(s *state.State, system string, tls state.IngressTLS) string {
+	return digestSecretVersions(s, system, append([]string{tls.Certificate, tls.Key}, state.DNSProvider{Env: tls.DNSEnv}.Secrets()...))
+}
+
+// ProviderInputs returns a digest of all settings and secrets that a user can change to repair a failing DNS provider.
+func ProviderInputs(s *state.State, system string, p state.DNSProvider) string {
+	return shortDigest(p, digestSecretVersions(s, system, p.Secrets()), s.Cluster.Issuers.Settings.Hooks[p.Hook])
+}
+
+func digestSecretVersions(s *state.State, system string, names []string) string {
+	parts := []any{system}
+	for _, name := range names {
+		v := s.Secrets.At(state.SecretKey(system, name)).Newest()
+		parts = append(parts, name, v.Number, v.At.Unix())
+	}
+	return shortDigest(parts...)
+}
+
+func shortDigest(parts ...any) string {
+	return fmt.Sprintf("%.16x", sha256.Sum256(fmt.Appendln(nil, parts...)))
+}
+
+// reservedDomains cannot be registered on the internet, so a public CA issues no certificates for them.
+var reservedDomains = []string{"alt", "arpa", "corp", "example", "example.com", "example.net", "example.org", "home", "internal", "intranet",
+	"invalid", "lan", "local", "localdomain", "onion", "private", "test"}
+
+// reservedNetworks are not routed on the internet, although netip does not call them private.
+var reservedNetworks = []string{"100.64.0.0/10", "192.0.2.0/24", "198.18.0.0/15", "198.51.100.0/24", "203.0.113.0/24", "240.0.0.0/4", "2001:db8::/32"}
+
+// canCAIssueFor reports whether a CA could issue a certificate for a host. Any CA other than Let's Encrypt may be private, and accept any name.
+func canCAIssueFor(directory, host string) bool {
+	under := func(domain string) bool { return strings.HasSuffix("."+host, "."+domain) }
+	if directory == LocalDirectory || under("localhost") {
+		return false
+	}
+	return !isLetsEncrypt(directory) || strings.Contains(strings.TrimPrefix(host, "*."), ".") && !slices.ContainsFunc(reservedDomains, under)
+}
+
+// CAMayReach reports whether a CA could connect to an address. It is false only for Let's Encrypt and an address that is not public.
+func CAMayReach(directory string, address netip.Addr) bool {
+	return !isLetsEncrypt(directory) || address.IsGlobalUnicast() && !address.IsPrivate() &&
+		!slices.ContainsFunc(reservedNetworks, func(network string) bool { return netip.MustParsePrefix(network).Contains(address) })
+}
+
+func isLetsEncrypt(directory string) bool {
+	return directory == LetsEncrypt || directory == LetsEncryptStaging
+}
+
+// DNSHookFor returns the named DNS hook, or an error if the system may not use the hook with these environment variables.
+func DNSHookFor(s *state.State, system, name string, env map[string]string) (state.DNSHook, error) {
+	const remedy = "see isonomia certificates hook set --help"
+	hook, known := s.Cluster.Issuers.Settings.Hooks[name]
+	switch {
+	case name == "":
+		return hook, fmt.Errorf("a wildcard certificate needs a dns_hook or a dns block: %s", remedy)
+	case !known:
+		return hook, fmt.Errorf("the cluster has no DNS hook %q: %s", name, remedy)
+	case len(hook.Systems) > 0 && !slices.Contains(hook.Systems, system):
+		return hook, fmt.Errorf("system %s may not use the DNS hook %s: %s", system, name, remedy)
+	}
+	for _, variable := range state.SortedKeys(env) {
+		if !slices.Contains(hook.Env, variable) {
+			return hook, fmt.Errorf("the DNS hook %s does not accept the variable %s: %s", name, variable, remedy)
+		}
+	}
+	return hook, nil
+}
+
+// IssuerNotes tell a person who deploys ingresses where new certificates will come from.
+func IssuerNotes(s *state.State, system string, ingresses []state.Ingress) (notes []string) {
+	hosts := map[string][]string{} // host names, by the text of their note
+	for _, n := range certificateNeedsOfIngresses(s, system, ingresses) {
+		if note := issuerNoteForHost(s, n); note != "" {
+			hosts[note] = append(hosts[note], n.Host)
+		}
+	}
+	for _, note := range state.SortedKeys(hosts) {
+		notes = append(notes, strings.Join(hosts[note], ", ")+": "+note)
+	}
+	return notes
+}
+
+func issuerNoteForHost(s *state.State, n CertificateNeed) string {
+	if by, _ := n.Ingress.Challenger(); n.Source == state.FromACME && !n.ByHTTP() && by.Kind == state.DNSByHook {
+		if _, err := DNSHookFor(s, n.System, by.Hook, by.Env); err != nil {
+			return "no certificate can be ordered, because " + err.Error()
+		}
+	}
+	switch {
+	case s.Certificates.At(n.Host).Issued.Origin == n.Origin:
+	case isLetsEncrypt(n.Origin):
+		return "the certificate comes from Let's Encrypt, which publishes the host name in public logs. By deploying you accept its terms: https://letsencrypt.org/repository/"
+	case n.Source == state.FromLocalCA && n.Ingress.TLS.Mode != state.TLSLocal:
+		return "the certificate comes from the cluster's local CA, so clients must be configured to trust that CA. To get its root certificate: isonomia certificates root"
+	}
+	return ""
+}

@@ -1,0 +1,71 @@
+package diff
+
+import (
+	"cmp"
+	"fmt"
+	"slices"
+	"time"
+
+	"github.com/isonomia-mesh/isonomia/model/plan/internal/snapshots"
+	"github.com/isonomia-mesh/isonomia/model/plan/internal/timelines"
+	"github.com/isonomia-mesh/isonomia/model/state"
+)
+
+// DescribeHandBack tells the user that a take-over is cancelled, because the service's original node is back.
+func DescribeHandBack(s *state.State, node string) string {
+	return fmt.Sprintf("the take-over is called off: %s is back, and its state goes on with all the data that it has there", s.NodeName(node))
+}
+
+// DescribeTakeOverAttempt tells the user from which snapshot a service continues in the current take-over.
+func DescribeTakeOverAttempt(s *state.State, component string) string {
+	a := s.Custody.At(component).Attempt
+	system, service, container := state.SplitCustodyKey(component)
+	text := snapshots.GoesOnFrom(s, s.Snapshots.At(state.SnapshotKey(system, service, container, a.Snapshot)), a.From)
+	if a.Why != "" {
+		return a.Why + "; " + text
+	}
+	return text
+}
+
+// describeReplacedData says which data the instance r starts with, when it does not continue with the data of its predecessor old.
+func (p *Plan) describeReplacedData(s *state.State, old, r state.InstanceSpec) string {
+	switch c := s.Custody.At(r.CustodyKey()); {
+	case c.Timeline != r.Spec.Timeline:
+	case s.Replication.At(r.CustodyKey()).Forks:
+		return "commits that are missing from the promoted replica are lost"
+	case c.TakingOver():
+		return DescribeTakeOverAttempt(s, r.CustodyKey())
+	case c.Node != "" && state.Abandoned(s, old):
+		return DescribeHandBack(s, c.Node)
+	}
+	if why, taken := describeTakeOver(s, r, old.Node); taken {
+		return why
+	}
+	return timelines.DescribeReturn(s, r, p.Returns)
+}
+
+// describeInitialData says which data a service starts with, if the service is not deployed now.
+func (p *Plan) describeInitialData(s *state.State, r state.InstanceSpec) string {
+	held, kept := s.Custody.Get(r.CustodyKey())
+	isImport := r.Spec.Timeline == fmt.Sprintf(timelines.ImportTimelineFormat, p.Base+1)
+	returns := slices.ContainsFunc(p.Returns, func(x state.Return) bool { return x.Service == r.Service && x.Snapshot != "" })
+	switch {
+	case isImport && kept:
+		return "the service starts with the imported data; its previous data is kept as a snapshot"
+	case isImport:
+		return "the service starts with the imported data"
+	case returns:
+		return timelines.DescribeReturn(s, r, p.Returns)
+	case s.ConversionSource(r) != "":
+		_, holder, _ := state.SplitCustodyKey(s.ConversionSource(r))
+		return "it gets the data of " + holder + ", because replicas are being added or removed"
+	case !r.Managed || !kept:
+		return "it is new"
+	case s.IsLost(r.CustodyKey()):
+		return fmt.Sprintf("the service's data was lost with node %s, so the service waits until you run isonomia restore %s to restore a snapshot, or the same command with --empty to start without data", s.NodeName(held.LostWith), r.Service)
+	}
+	if snap, loads := s.SnapshotByID(r.CustodyKey(), cmp.Or(held.Wanted, held.Snapshot)); loads {
+		return fmt.Sprintf("the service starts with the data of its snapshot %d, taken at %s", snap.Generation, snap.At.Format(time.RFC3339))
+	}
+	return "the service starts with its existing data on " + s.NodeName(held.Node)
+}

@@ -1,0 +1,99 @@
+package query
+
+import (
+	"cmp"
+	"encoding/json"
+	"maps"
+	"slices"
+	"strconv"
+
+	"github.com/isonomia-mesh/isonomia/model/state"
+	"github.com/isonomia-mesh/isonomia/model/types"
+)
+
+// CarrierName returns, for messages, the name of the server with the custody key carrier.
+func CarrierName(carrier string) string {
+	_, server, _ := state.SplitCustodyKey(carrier)
+	return cmp.Or(server, "another server")
+}
+
+// SpecWithoutCarrierSettings returns the spec of a database without the settings that come from the server which hosts it (its carrier).
+func SpecWithoutCarrierSettings(r state.InstanceSpec) state.Spec {
+	if r.Server() != "" {
+		r.Spec.Settings = maps.Clone(r.Spec.Settings)
+		for _, name := range types.CarrierSettings() {
+			delete(r.Spec.Settings, name.String())
+		}
+	}
+	return r.Spec
+}
+
+// HostsDatabases reports whether r is a server whose databases are services of their own, which are saved and restored separately.
+func HostsDatabases(r state.InstanceSpec) bool {
+	return types.Of(r.Spec.Type).Carries != "" && !r.IsImageServer()
+}
+
+// Endangers reports whether the data of used, which is r itself or a dependency, needs a snapshot before the new instance r starts. A client
+// endangers its database, not the whole server. A database that only restarts with its server endangers nothing.
+func Endangers(s *state.State, r, used state.InstanceSpec) bool {
+	if used.IsMirror() {
+		return false
+	}
+	if used.Key != r.Key {
+		return !HostsDatabases(used)
+	}
+	return r.Server() == "" || !slices.ContainsFunc(s.ServiceInstances(r.System, r.Service), func(old state.Instance) bool {
+		return old.Obsolete && ProgramText(SpecWithoutCarrierSettings(old.InstanceSpec)) == ProgramText(SpecWithoutCarrierSettings(r))
+	})
+}
+
+// ConvertedTimelinePrefix starts the timeline name of a volume whose data came from a replicated server. The volume's earlier snapshots are outdated.
+const ConvertedTimelinePrefix = "converted "
+
+// MajorVersion returns the major version in a database server's settings, or 0 if it has none.
+func MajorVersion(r state.InstanceSpec) int {
+	typ := types.Of(r.Spec.Type)
+	if !typ.HasMajor() {
+		return 0
+	}
+	v, _ := strconv.Atoi(typ.Major.In(r.Spec.Settings))
+	return v
+}
+
+// NewestInstance returns the instance that holds a component (a service's data) in the newest generation, or the zero value.
+func NewestInstance(s *state.State, component string) state.InstanceSpec {
+	system, service, container := state.SplitCustodyKey(component)
+	for _, r := range s.ServiceInstances(system, service) {
+		if !r.Obsolete && r.Container == container {
+			return r.InstanceSpec
+		}
+	}
+	return state.InstanceSpec{}
+}
+
+// DependencyService returns the service that an entry of DependsOn refers to. If the entry is an instance key, byKey is that instance, or nil.
+func DependencyService(on string, byKey *state.InstanceSpec) string {
+	if _, service, _, _, ok := state.SplitPlace(on); ok || byKey == nil {
+		return service
+	}
+	return byKey.Service
+}
+
+// ProgramText returns a spec as JSON without its host, ports and timeline, to compare what two instances run.
+func ProgramText(sp state.Spec) string {
+	sp.Host, sp.Ports, sp.Timeline = "", nil, ""
+	b, _ := json.Marshal(sp) // plain data always encodes
+	return string(b)
+}
+
+// IntentInstances returns the instances of a deployment's (intent's) last generation. complete is false if State no longer stores all of them.
+func IntentInstances(s *state.State, in state.Intent) (specs []state.InstanceSpec, complete bool) {
+	specs = []state.InstanceSpec{}
+	keys, complete := s.Manifest(in.System, in.Last)
+	for _, k := range keys {
+		r, have := s.SpecAt(k, in.Last)
+		complete = complete && have
+		specs = append(specs, r)
+	}
+	return specs, complete
+}

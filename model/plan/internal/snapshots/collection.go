@@ -1,0 +1,83 @@
+package snapshots
+
+import (
+	"slices"
+
+	"github.com/isonomia-mesh/isonomia/model/state"
+)
+
+// Collection holds the options of isonomia gc that select which snapshots are deleted.
+type Collection struct {
+	System   string
+	Services []string // empty selects all services
+	Keep     *int     // how many snapshots to keep; nil keeps all
+	Strays   bool
+	// Ending lists the components whose last files this gc run will delete, so that a preview can treat them as already gone.
+	Ending []string
+}
+
+func (c Collection) selectsService(service string) bool {
+	return len(c.Services) == 0 || slices.Contains(c.Services, service)
+}
+
+// dropsAllUndeployed reports whether the user has asked to delete all snapshots of services that are not deployed.
+func (c Collection) dropsAllUndeployed() bool { return c.Keep != nil && *c.Keep == 0 }
+
+// Erases reports whether gc deletes every snapshot of a component, even one that this run takes. Snapshots under the former name of data that is
+// still in use are kept, unless the user names that service.
+func (c Collection) Erases(s *state.State, component string) bool {
+	_, service, _ := state.SplitCustodyKey(component)
+	goesOn := func(name string) bool {
+		keepsFiles := s.Custody.Has(name) && !slices.Contains(c.Ending, name)
+		return keepsFiles || isDeployed(s, name)
+	}
+	if !c.dropsAllUndeployed() || !c.selectsService(service) || goesOn(component) {
+		return false
+	}
+	isNamed := len(c.Services) > 0
+	return isNamed || !slices.ContainsFunc(s.FormerNames(component), goesOn)
+}
+
+func isDeployed(s *state.State, component string) bool {
+	system, service, _ := state.SplitCustodyKey(component)
+	return len(s.ServiceInstances(system, service)) > 0
+}
+
+// Forgets returns the components that gc removes from State although no node has their files: the data was lost with a node, or exists only as a
+// snapshot since its node left.
+func (c Collection) Forgets(s *state.State) (components []string) {
+	for component := range s.Custody.Refs(c.System + "/") {
+		_, service, _ := state.SplitCustodyKey(component)
+		asked := c.selectsService(service) && (c.dropsAllUndeployed() || len(c.Services) > 0)
+		ends := asked && s.IsLost(component) || c.selectsService(service) && s.IsOnlyStored(component)
+		if ends && !isDeployed(s, component) && !s.AwaitsConversion(component) {
+			components = append(components, component)
+		}
+	}
+	return components
+}
+
+// Snapshots returns the snapshots that gc deletes. before is the State at the start of the run. Stray snapshots that the run itself has saved are
+// kept, because the user has not seen them yet.
+func (c Collection) Snapshots(s, before *state.State) (dropped []state.Snapshot) {
+	var surplus []string
+	if c.Keep != nil {
+		surplus = Surplus(s, c.System, func(string) state.StatePolicy { return state.StatePolicy{Keep: *c.Keep} })
+	}
+	for key, snap := range s.Snapshots.Prefix(c.System + "/") {
+		component := snap.CustodyKey()
+		isSeenStray := c.Strays && snap.Kind().IsStray() && before.Snapshots.Has(key) && !s.Custody.At(component).Restores(snap) && !HasLostWrites(s, snap)
+		isTrimmed := slices.Contains(surplus, key) && (!c.dropsAllUndeployed() || isDeployed(s, component))
+		if c.selectsService(snap.Service) && (isSeenStray || isTrimmed || c.Erases(s, component)) {
+			dropped = append(dropped, snap)
+		}
+	}
+	return dropped
+}
+
+// HasLostWrites reports whether a stray snapshot holds the data that an open data-loss problem refers to. gc --strays keeps such a snapshot.
+func HasLostWrites(s *state.State, snap state.Snapshot) bool {
+	isSavedIn := func(l state.Loss) bool { return l.Stray == snap.Generation }
+	isAtIssue := s.IsLost(snap.CustodyKey()) || slices.ContainsFunc(s.LossesOf(snap.CustodyKey()), isSavedIn)
+	return snap.Kind() == state.SnapshotSalvaged && isAtIssue
+}
