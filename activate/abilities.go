@@ -10,8 +10,8 @@ import (
 	"github.com/isonomia-mesh/isonomia/model/types"
 )
 
-// The optional abilities of a Module, beside Stateful. The agent finds them by type assertion, so a changed signature
-// would switch one off in silence. Each module therefore asserts those that it has.
+// This file has the optional interfaces of a Module, other than Stateful. The agent finds them by type assertion, so a changed signature would
+// silently disable one. Each module therefore asserts at compile time those that it implements.
 
 // Adopter is a module whose services can take over existing data.
 type Adopter interface {
@@ -19,15 +19,15 @@ type Adopter interface {
 	Adopts(ctx context.Context, in Instance) (string, error)
 }
 
-// Archiver is a module whose running servers are saved as chains: a base backup and all WAL since. See types.Type.Archives.
+// Archiver is a module whose running servers are snapshotted as a base backup plus all write-ahead log (WAL) since. See types.Type.Archives.
 type Archiver interface {
 	// Spool returns the WAL spool of the server whose data is in stateDir.
 	Spool(stateDir string) engine.Spool
-	// ChainSource returns the running primary of an instance. It changes nothing.
+	// ChainSource returns a handle for taking base backups and WAL from the instance's running primary. It changes nothing.
 	ChainSource(ctx context.Context, in Instance) (engine.ChainSource, error)
 }
 
-// Armer is a module whose instances can start without the agent.
+// Armer is a module whose instances the keeper (process supervisor) can start on demand, without the agent.
 type Armer interface {
 	// Arm has the keeper start the instance as soon as a client connects.
 	Arm(ctx context.Context, in Instance) error
@@ -41,9 +41,9 @@ type CarriedLister interface {
 
 // Carrier is a module whose servers store the data of other services, as a database server does. See types.Type.Carries.
 type Carrier interface {
-	// Sockets returns Instance.CarrierSockets for the server in a state directory. It is a child of that directory.
+	// Sockets returns the socket directory (Instance.CarrierSockets) of the server whose data is in stateDir. It is a child of stateDir.
 	Sockets(stateDir string) string
-	// ServePayload recovers a payload in the directory dir, and calls use while a server without a network runs on it.
+	// ServePayload restores a snapshot of the server into dir, and calls use while a server without a network runs on that data.
 	ServePayload(ctx context.Context, in Instance, p Payload, dir string, use func(ctx context.Context, sockets string) error) error
 }
 
@@ -94,19 +94,19 @@ type Launcher interface {
 	Launching() bool
 }
 
-// Lister is a module that remembers its instances, also those that State has forgotten.
+// Lister is a module that keeps its own record of started instances, including those that the cluster's State no longer has.
 type Lister interface {
-	// Activated returns the instances that were started and not stopped, with enough to stop them.
+	// Activated returns the instances that were started and not stopped, with the fields that Stop needs.
 	Activated() ([]Instance, error)
 }
 
-// Locker is a module that locks its components itself during an upgrade.
+// Locker is a module that can tell its services to lock and unlock around an upgrade.
 type Locker interface {
 	Lock(ctx context.Context, in Instance) error
 	Unlock(ctx context.Context, in Instance) error
 }
 
-// LoginSetter is a module whose instances have logins.
+// LoginSetter is a module whose instances have a database account for each service that uses them.
 type LoginSetter interface {
 	// SetLogins updates the database accounts of a running instance to match in.Logins.
 	SetLogins(ctx context.Context, in Instance) error
@@ -120,7 +120,7 @@ type OutputReader interface {
 
 // Reloader is a module whose instances can change settings while they run.
 type Reloader interface {
-	// Reload returns once the running instance has in.Settings. After an error it may have some of them.
+	// Reload applies in.Settings to the running instance. After an error, only some of the settings may be applied.
 	Reload(ctx context.Context, in Instance) error
 }
 
@@ -130,7 +130,7 @@ type Replicator interface {
 	Member(stateDir string) engine.Member
 	// Server returns the server configuration of an instance, as if the instance ran on this node. It changes nothing.
 	Server(ctx context.Context, in Instance) (engine.Server, error)
-	// Standbys returns the custody keys of the standbys, clones and rewinds that run here.
+	// Standbys returns the custody keys (data identifiers) of the replicas, clones and rewinds that run on this node.
 	Standbys(ctx context.Context) ([]string, error)
 	// StopStandby stops any standby, clone or rewind that runs on the instance's data.
 	StopStandby(ctx context.Context, in Instance) error
@@ -147,7 +147,7 @@ type Salvager interface {
 	DropDamaged(ctx context.Context, in Instance) error
 }
 
-// ServerVersioner is a module whose data belong to a server that comes in several versions.
+// ServerVersioner is a module whose data belongs to a database server that exists in several versions.
 type ServerVersioner interface {
 	// ServerVersion returns the product and version of the server that the settings name, as in Payload.Server.
 	ServerVersion(ctx context.Context, settings map[string]string) (string, error)
@@ -182,9 +182,9 @@ type Tidier interface {
 	Tidy(ctx context.Context, in Instance) error
 }
 
-// VolumeServer is a module whose servers can stand in for the volume of their image. Its Load also takes the files of that volume.
+// VolumeServer is a module whose database servers can replace a container and its volume. Its Load also accepts the files of that volume.
 type VolumeServer interface {
-	// CheckVolume returns an error if the server could not take the files in dir, which may be in use.
+	// CheckVolume returns an error if the server could not use the volume files in dir, which may be in use.
 	CheckVolume(ctx context.Context, in Instance, dir string) error
 	// FillVolume copies the data of a stopped server into an empty directory, as its image expects them without replicas.
 	FillVolume(stateDir, dir string) error

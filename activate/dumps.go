@@ -8,13 +8,13 @@ import (
 	"path/filepath"
 )
 
-// StreamDumper is a module whose dumps need no room on the disk.
+// StreamDumper is a module that can stream its dumps, so that they need no disk space.
 type StreamDumper interface {
 	// DumpInto is like Dump, but writes the large files to a sink, which may leave those files empty in dir.
 	DumpInto(ctx context.Context, in Instance, dir string, final bool, large FileSink) (Payload, error)
 }
 
-// DumpSizer is a module that knows beforehand that a dump cannot fit.
+// DumpSizer is a module that knows a lower bound of a dump's size, so that the caller can refuse a dump that cannot fit on the disk.
 type DumpSizer interface {
 	// LeastDump returns how many bytes Dump writes at least.
 	LeastDump(in Instance) int64

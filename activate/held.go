@@ -11,7 +11,7 @@ import (
 // program makes no progress while writes are blocked, so its timeouts restart afterwards.
 type Holds func() time.Time
 
-// Since reports whether writes were held at some time after t.
+// Since reports whether the mirror blocked writes at any time after t.
 func (h Holds) Since(t time.Time) bool { return h != nil && !h().Before(t) }
 
 // Left returns the remaining time of a timeout that restarted when the mirror last stopped blocking writes.

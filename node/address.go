@@ -26,7 +26,7 @@ const (
 	lookupTimeout         = 2 * time.Second
 )
 
-// hostPair has the two addresses of a node. They differ behind 1:1 NAT.
+// hostPair holds the address that a node announces and the one that it listens on. They differ behind 1:1 NAT.
 type hostPair struct{ announce, listen string }
 
 // savedHost is the content of hostFile. It lets a machine that boots before its network is up know its addresses.
@@ -83,11 +83,11 @@ func lookupHost(ctx context.Context, addr string) []netip.Addr {
 	return ips
 }
 
-// addressWatch follows the addresses of this node.
+// addressWatch tracks this node's IP addresses as the machine's interfaces change.
 type addressWatch struct {
 	cfg     Config
 	now     atomic.Pointer[hostPair]
-	changed chan struct{} // capacity 1
+	changed chan struct{} // buffered, with capacity 1
 
 	// Only the goroutine that calls rescan uses the remaining fields.
 	memory, saved savedHost

@@ -13,7 +13,7 @@ import (
 // IngressPorts are the ports on which a node serves ingresses.
 type IngressPorts = network.Ports
 
-// RunProxy runs the proxy's process, which only a keeper can start.
+// RunProxy is the main function of the proxy process, which only the keeper (process supervisor) can start.
 func RunProxy(dir string) error { return proxy.Main(dir) }
 
 func (n *Node) openNetwork(context.Context) error {

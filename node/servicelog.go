@@ -8,11 +8,11 @@ import (
 	"github.com/isonomia-mesh/isonomia/model/quantity"
 )
 
-// ServiceLog is how much output the node keeps of each service. The zero value of a field means its default.
+// ServiceLog limits how much log output the node keeps of each service. The zero value of a field means its default.
 type ServiceLog struct {
 	Rate  int    // lines a second
 	Burst int    // lines at once
-	Size  string // of a service's log files together, such as "1GiB"
+	Size  string // total size of a service's log files, such as "1GiB"
 }
 
 func (l ServiceLog) allowance() (logs.Allowance, error) {

@@ -14,23 +14,23 @@ import (
 	"time"
 )
 
-// Some clusters wait nearly all the time, and others compute. So their number follows from what the processors have left.
+// Some test clusters mostly wait, and others compute. So the number that run at once depends on how idle the processors are.
 const (
-	idleWindow = 2 * time.Second // about as long as a cluster takes to form
-	idleWanted = 0.2             // the share of that time in which the processors had nothing to do
+	idleSampleTime = 2 * time.Second // about as long as a cluster takes to form
+	minIdleShare   = 0.2             // the share of that time in which the processors had nothing to do
 )
 
-// admission lets tests begin their first cluster one after the other.
+// admission lets tests start their first cluster one at a time, when the machine has idle processors.
 type admission struct {
 	always  int            // so many tests run however busy the machine is
-	measure func() float64 // takes idleWindow, and returns the idle share
+	measure func() float64 // takes idleSampleTime, and returns the idle share
 
 	turn    sync.Mutex // held by the test that is next
 	mu      sync.Mutex
 	running []string // names of tests; guarded by mu
 }
 
-var processors = admission{always: alwaysAdmitted(), measure: measureIdle}
+var clusterAdmission = admission{always: alwaysAdmitted(), measure: measureIdle}
 
 func alwaysAdmitted() int {
 	if os.Getenv("ISONOMIA_TEST_ADMIT") == "all" {
@@ -48,7 +48,7 @@ func (a *admission) admit(t testing.TB) {
 	a.turn.Lock()
 	defer a.turn.Unlock()
 	for len(a.admitted()) >= a.always {
-		if a.measure() >= idleWanted {
+		if a.measure() >= minIdleShare {
 			break
 		}
 	}
@@ -72,14 +72,14 @@ func (a *admission) release(test string) {
 
 func measureIdle() float64 {
 	idleBefore, allBefore := processorTicks()
-	time.Sleep(idleWindow)
+	time.Sleep(idleSampleTime)
 	idle, all := processorTicks()
 	return float64(idle-idleBefore) / float64(max(all-allBefore, 1))
 }
 
 // processorTicks reads the first line of /proc/stat. Work of low priority counts as idle, and waiting for a disk does not.
 func processorTicks() (idle, all int64) {
-	const niceColumn, idleColumn, lastColumn = 2, 4, 8 // later ones are parts of earlier ones
+	const niceColumn, idleColumn, lastColumn = 2, 4, 8 // later columns are included in earlier ones
 	text, _ := os.ReadFile("/proc/stat")               // without it, no time counts as idle
 	columns := strings.Fields(string(text))
 	for i := 1; i <= lastColumn && i < len(columns); i++ {

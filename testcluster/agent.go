@@ -228,7 +228,7 @@ func (n *Node) exec(h *host, l launch) error {
 	}
 	spaces := allSpaces
 	if n.machine.guest != nil {
-		spaces = guestSpaces
+		spaces = guestNamespaces
 	}
 	if err := h.start(cmd, spaces); err != nil {
 		listen(false)

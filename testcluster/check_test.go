@@ -322,7 +322,7 @@ func TestLeaseOfNodeThatIsCutOff(t *testing.T) {
 	h := newHistory([]Event{{Seq: 10, At: second(10), Kind: EventFault, Node: "n1", Detail: faultCutOff + "n2"},
 		{Seq: 20, At: second(20), Kind: EventFault, Node: "n1", Detail: faultHealed}})
 	for at, want := range map[int]bool{9: false, 11: false, 15: true, 21: true, 27: false} {
-		if got := h.leaseOver(Event{Seq: at, At: second(int64(at)), Node: "n1"}); got != want || h.leaseOver(Event{Seq: at, At: second(int64(at)), Node: "n3"}) {
+		if got := h.leaseMayHaveExpired(Event{Seq: at, At: second(int64(at)), Node: "n1"}); got != want || h.leaseMayHaveExpired(Event{Seq: at, At: second(int64(at)), Node: "n3"}) {
 			t.Errorf("at second %d: %v", at, got)
 		}
 	}

@@ -116,7 +116,7 @@ func (h *history) servesOn(start Event) bool {
 	isReplacedLater := h.ends[end{start.Boot, EventStop}] > 0
 	for _, former := range slices.Backward(h.ready[named{start.Service, start.Version}]) {
 		if former.Node == start.Node && former.Seq < start.Seq {
-			return isReplacedLater && !h.ended(former, start.Seq, EventStop) && h.silent(start.Node, former.Seq, start.Seq)
+			return isReplacedLater && !h.ended(former, start.Seq, EventStop) && h.wasSilentBetween(start.Node, former.Seq, start.Seq)
 		}
 	}
 	return false
@@ -153,7 +153,7 @@ func stopOrder(o Observation) (bad []string) {
 		alone[hold.Boot] = true
 	}
 	for _, stop := range o.Events {
-		if stop.Kind != EventStop || h.lastStart[stop.claim()] > stop.Seq || alone[stop.Boot] && h.leaseOver(stop) || h.succeeded(stop) {
+		if stop.Kind != EventStop || h.lastStart[stop.claim()] > stop.Seq || alone[stop.Boot] && h.leaseMayHaveExpired(stop) || h.succeeded(stop) {
 			continue
 		}
 		if o.Overtaking && alone[stop.Boot] && h.upgraded(stop) {
@@ -183,7 +183,7 @@ func (h *history) succeeded(stop Event) bool {
 // if it is exclusive, or if an exclusive dependency is about to stop. alone has the boots of the exclusive processes.
 func (h *history) lostItsPlace(stop Event, events []Event, alone map[string]bool) bool {
 	next, ok := h.nextReady(stop)
-	if !ok || next.Node == stop.Node || !h.silent(stop.Node, stop.Seq, next.Seq) {
+	if !ok || next.Node == stop.Node || !h.wasSilentBetween(stop.Node, stop.Seq, next.Seq) {
 		return false
 	}
 	return alone[stop.Boot] || slices.ContainsFunc(events, func(dep Event) bool {
@@ -245,7 +245,7 @@ func (h *history) runs(start Event, moment int) bool {
 			return false
 		}
 	}
-	return !h.replaced(start, moment) && !h.silent(start.Node, start.Seq, moment) &&
+	return !h.replaced(start, moment) && !h.wasSilentBetween(start.Node, start.Seq, moment) &&
 		!h.fault(start.Node, start.Seq, moment, func(what string) bool { return !slices.Contains(faultsThatSpare, what) })
 }
 

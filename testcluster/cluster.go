@@ -131,7 +131,7 @@ func New(t testing.TB, n int, options ...Option) *Cluster {
 	if c.config.fakeDRBD {
 		c.drbd = fakedrbd.New(t)
 	}
-	processors.admit(t)
+	clusterAdmission.admit(t)
 	c.started = time.Now()
 	t.Cleanup(c.finish)
 	if err := c.open(n); err != nil {

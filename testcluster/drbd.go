@@ -11,7 +11,7 @@ import (
 // WithFakeDRBD lets the nodes have mirrors on this machine's kernel. Package fakedrbd says what differs from the real thing.
 func WithFakeDRBD() Option { return func(c *config) { c.fakeDRBD = true } }
 
-const fakeDRBDDir = "/drbd" // in a node's etc
+const fakeDRBDDir = "/drbd" // below a node's etc directory
 
 func (c *Cluster) addFakeDRBD() {
 	for _, n := range c.nodes {
@@ -28,7 +28,7 @@ func (m *machine) environment() []string {
 	return append(agentEnv(), fakedrbd.RootVariable+"="+etcDir+fakeDRBDDir)
 }
 
-// cutPower runs kill, which would otherwise wait for processes whose writes are held.
+// cutPower cuts the power of the fake DRBD around kill, which would otherwise wait for processes whose writes are blocked.
 func (m *machine) cutPower(kill func()) {
 	if m.drbd == nil {
 		kill()

@@ -24,8 +24,8 @@ func WithExt4(bytes int64) Option {
 }
 
 const (
-	// The image outlives no crash of the test machine, so it needs no barriers. Without auto_da_alloc a rename does not stand in
-	// for a missing sync, as on XFS. Nor does a commit each five seconds.
+	// The image need not survive a crash of the test machine, so it has no barriers. noauto_da_alloc and a long commit interval keep renames and
+	// periodic commits from hiding a missing sync.
 	ext4Options = "loop,nobarrier,noinit_itable,noauto_da_alloc,commit=600"
 
 	ext4Shutdown   = 0x8004587D // EXT4_IOC_SHUTDOWN
@@ -68,7 +68,7 @@ func (d ext4Disk) cutPower() error {
 	return d.control("shut down ext4", func(fd int) error { return unix.IoctlSetPointerInt(fd, ext4Shutdown, ext4NoLogFlush) })
 }
 
-// control refuses a directory without its mount: the call would hit the test machine's own file system.
+// control calls an ioctl or sync on the disk. It refuses if nothing is mounted, because the call would hit the test machine's own file system.
 func (d ext4Disk) control(what string, call func(fd int) error) error {
 	root, err := os.Open(string(d))
 	if err != nil {

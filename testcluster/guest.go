@@ -20,8 +20,8 @@ import (
 	"github.com/isonomia-mesh/isonomia/internal/text/shellword"
 )
 
-// WithGuests makes the last so many nodes Debian 13 under qemu, each with one processor and that much memory. The
-// invariants cannot look into them, and are not checked. DESIGN.md says what a guest can do.
+// WithGuests runs the last count nodes as Debian 13 virtual machines under qemu, each with one processor and the given memory. The invariants cannot
+// look into them, and are not checked. DESIGN.md says what a guest can do.
 func WithGuests(count int, megabytes int) Option {
 	return func(c *config) {
 		c.guests = count
@@ -40,7 +40,7 @@ func WithUserModeGuests(count int, megabytes int, parameters ...string) Option {
 	}
 }
 
-// WithGuestRelease gives the guest with an index among the nodes another Debian.
+// WithGuestRelease selects another Debian release for the guest with this node index.
 func WithGuestRelease(index int, release qemu.Release) Option {
 	return func(c *config) { c.guestReleases = map[int]qemu.Release{index: release} }
 }
@@ -67,7 +67,7 @@ type guest struct {
 	argv    []string // of qemu or User-Mode Linux
 	mounts  string   // a script; its arguments are the directories of the programs and of the node's settings
 	console boundedBuffer
-	ended   chan struct{} // closed when the machine of the last boot has
+	ended   chan struct{} // closed when the virtual machine of the last boot has exited
 }
 
 // newGuest must be called from the goroutine of the test.
@@ -96,9 +96,9 @@ func (g *guest) boot(h *host) error {
 	if err := g.m.c.network.attachTAP(g.m.number); err != nil {
 		return err
 	}
-	argv := g.onSwitch(g.argv...)
+	argv := g.inSwitchNetwork(g.argv...)
 	emulator := &exec.Cmd{Path: argv[0], Args: argv, Stdout: &g.console, Stderr: &g.console}
-	if err := h.start(emulator, guestSpaces); err != nil {
+	if err := h.start(emulator, guestNamespaces); err != nil {
 		return err
 	}
 	ctx, ended := context.WithTimeout(context.Background(), guestTimeout)
@@ -125,10 +125,10 @@ func (g *guest) boot(h *host) error {
 	return g.run(ctx, "sh", "-ec", guestMounts+g.mounts, "sh", g.m.c.bin, g.m.etc).Failure()
 }
 
-// guestSpaces make the virtual machine and ssh end with the host, and stop when it is frozen.
-var guestSpaces = []space{spacePID}
+// guestNamespaces make the virtual machine and ssh end with the host, and stop when it is frozen.
+var guestNamespaces = []space{spacePID}
 
-func (g *guest) onSwitch(argv ...string) []string {
+func (g *guest) inSwitchNetwork(argv ...string) []string {
 	return append([]string{"/usr/bin/nsenter", fmt.Sprintf("--net=/proc/%d/ns/net", g.m.c.network.sw.pid)}, argv...)
 }
 
@@ -144,16 +144,16 @@ func commandLineOf(argv []string) string {
 func (g *guest) ssh(options []string, argv ...string) []string {
 	login := []string{"ssh", "-F", os.DevNull, "-i", filepath.Join(g.dir, "key"), "-oBatchMode=yes", "-oLogLevel=error",
 		"-oStrictHostKeyChecking=no", "-oUserKnownHostsFile=" + os.DevNull, "-oKexAlgorithms=curve25519-sha256"} // the default takes seconds to emulate
-	return g.onSwitch(slices.Concat(login, options, []string{"root@" + g.m.at().String(), commandLineOf(argv)})...)
+	return g.inSwitchNetwork(slices.Concat(login, options, []string{"root@" + g.m.at().String(), commandLineOf(argv)})...)
 }
 
 func (g *guest) run(ctx context.Context, argv ...string) Result {
 	argv = g.ssh(nil, argv...)
-	return g.m.run(ctx, guestSpaces, argv[0], argv[1:], nil)
+	return g.m.run(ctx, guestNamespaces, argv[0], argv[1:], nil)
 }
 
-// runAsUnit takes a unit's name and a command line. A transient unit could not be made again while its keeper lives.
-const runAsUnit = `cd /run; unit=systemd/system/${0%.service}.service
+// runAsUnitScript takes a unit's name and a command line. A transient unit could not be made again while its keeper lives.
+const runAsUnitScript = `cd /run; unit=systemd/system/${0%.service}.service
 [ -e $unit ] || printf '%s\n' '[Unit]' 'After=network.target ssh.service dbus.service' \
   '[Service]' 'ExecStart=/bin/sh /run/agent.sh' Delegate=yes KillMode=process OOMScoreAdjust=-500 >$unit
 printf 'exec env %s >/run/agent.out 2>&1\n' "$1" >agent.sh
@@ -163,7 +163,7 @@ systemctl start --wait "$0"`
 // agentCommand runs an agent as a unit of systemd, and lasts as long. Meanwhile its socket is where that of any node is.
 func (g *guest) agentCommand(agent, env []string) []string {
 	forward := []string{"-oStreamLocalBindUnlink=yes", "-L", filepath.Join(g.m.disk, "api.sock") + ":" + dataDir + "/api.sock"}
-	return g.ssh(forward, "sh", "-ec", runAsUnit, guestUnit, commandLineOf(slices.Concat(env, agent)))
+	return g.ssh(forward, "sh", "-ec", runAsUnitScript, guestUnit, commandLineOf(slices.Concat(env, agent)))
 }
 
 func (g *guest) signalAgent(sig syscall.Signal) error {

@@ -347,7 +347,7 @@ func (s *keptState) check(t *testing.T, deaths int, down time.Duration) (lost in
 		s.lost[n], last = true, n
 		lost++
 	}
-	if lost > 0 && (!s.takenOver || down < mayBeLost || stretches > deaths) {
+	if lost > 0 && (!s.takenOver || down < minSilenceForLoss || stretches > deaths) {
 		t.Errorf("%d acknowledged writes to %s are lost, up to %d of %d, in %d stretches, after %v without its node", lost, s.service, last, s.w.count(), stretches, down)
 	}
 	return lost

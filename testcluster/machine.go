@@ -37,7 +37,7 @@ type machine struct {
 	host    *host      // nil: switched off. Guarded by mu, as all below
 	address netip.Addr // of eth0
 	frozen  bool
-	used    usage // by its earlier hosts
+	used    cpuUsage // by its earlier hosts
 }
 
 func (m *machine) at() netip.Addr {

@@ -8,7 +8,7 @@ import (
 	"time"
 )
 
-// The words of fault events that checks use.
+// The texts of the fault events that the checks look for.
 const (
 	faultAgentKilled  = "agent killed"
 	faultAgentStopped = "agent stopped"
@@ -28,9 +28,9 @@ const (
 	faultAddress      = "address is "
 )
 
-// mayBeLost is how long an agent may be silent before its cluster may give up its node's services: three seconds by
-// design, less some lateness. The time is only used to excuse violations.
-const mayBeLost = 2 * time.Second
+// minSilenceForLoss is how long an agent must be silent before its node's services may count as lost: three seconds by design, less a margin. It is
+// used only to excuse violations.
+const minSilenceForLoss = 2 * time.Second
 
 // leaseTime is how long a node may run an exclusive service after it asked for the lease. The time is only used to
 // excuse violations.
@@ -43,14 +43,14 @@ var outageKinds = []struct{ causes, ends []string }{
 	{[]string{faultUnplugged}, []string{faultPluggedIn}},
 }
 
-// outage is a stretch of the journal in which the leader may not have heard a node.
+// outage is a period of the observer's journal in which the leader may not have heard from a node.
 type outage struct{ begin, end Event }
 
-func (o outage) mayLoseTheNode() bool { return o.end.At.Sub(o.begin.At) >= mayBeLost }
+func (o outage) mayLoseTheNode() bool { return o.end.At.Sub(o.begin.At) >= minSilenceForLoss }
 
 func (o outage) endedWithinALeaseOf(e Event) bool { return e.At.Sub(o.end.At) < leaseTime }
 
-// outages returns those of a node before an event. One that still lasts ends with that event.
+// outages returns a node's outages before an event. An outage that still lasts ends with that event.
 func (h *history) outages(node string, until Event) (all []outage) {
 	for _, kind := range outageKinds {
 		lasts := false
@@ -69,17 +69,17 @@ func (h *history) outages(node string, until Event) (all []outage) {
 	return all
 }
 
-// leaseOver reports whether e's node was silent for so long that its lease may be over. The keeper then ends
+// leaseMayHaveExpired reports whether e's node was silent for so long that its lease may be over. The keeper then ends
 // all exclusive services, in any order.
-func (h *history) leaseOver(e Event) bool {
+func (h *history) leaseMayHaveExpired(e Event) bool {
 	return slices.ContainsFunc(h.outages(e.Node, e), func(o outage) bool {
-		return e.At.Sub(o.begin.At) >= mayBeLost && o.endedWithinALeaseOf(e)
+		return e.At.Sub(o.begin.At) >= minSilenceForLoss && o.endedWithinALeaseOf(e)
 	})
 }
 
-// silent reports whether a node was silent for so long, within a part of the journal, that its instances may have
+// wasSilentBetween reports whether a node was silent for so long, within a part of the journal, that its instances may have
 // counted as lost.
-func (h *history) silent(node string, from, to int) bool {
+func (h *history) wasSilentBetween(node string, from, to int) bool {
 	return slices.ContainsFunc(h.outages(node, Event{Seq: to, At: h.at(to)}), func(o outage) bool {
 		return o.end.Seq > from && o.mayLoseTheNode()
 	})

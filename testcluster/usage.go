@@ -12,30 +12,32 @@ import (
 	"time"
 )
 
-// usage is the processor time of a node's agent, keeper and services.
-type usage struct {
+// cpuUsage is the processor time of a node's agent, keeper and services.
+type cpuUsage struct {
 	ran    time.Duration
-	waited time.Duration // while one of them could run, and had no core; 0 on a kernel without PSI
+	waited time.Duration // time in which a process was runnable but had no core; 0 on a kernel without PSI
 }
 
-func (u usage) plus(more usage) usage { return usage{u.ran + more.ran, u.waited + more.waited} }
+func (u cpuUsage) plus(more cpuUsage) cpuUsage {
+	return cpuUsage{u.ran + more.ran, u.waited + more.waited}
+}
 
 var (
 	microsecondsRun    = regexp.MustCompile(`usage_usec (\d+)`)
 	microsecondsWaited = regexp.MustCompile(`some .* total=(\d+)`)
 )
 
-func (g *cgroup) usage() usage {
+func (g *cgroup) usage() cpuUsage {
 	if g == nil {
-		return usage{}
+		return cpuUsage{}
 	}
 	for _, h := range g.in {
 		if h.Type == "cgroup2" {
 			dir := filepath.Join(h.own, g.name)
-			return usage{readMicroseconds(dir+"/cpu.stat", microsecondsRun), readMicroseconds(dir+"/cpu.pressure", microsecondsWaited)}
+			return cpuUsage{readMicroseconds(dir+"/cpu.stat", microsecondsRun), readMicroseconds(dir+"/cpu.pressure", microsecondsWaited)}
 		}
 	}
-	return usage{}
+	return cpuUsage{}
 }
 
 func readMicroseconds(file string, figure *regexp.Regexp) time.Duration {
@@ -48,8 +50,8 @@ func readMicroseconds(file string, figure *regexp.Regexp) time.Duration {
 	return time.Duration(count) * time.Microsecond
 }
 
-// usage counts from the making of the machine, through all power cuts.
-func (m *machine) usage() usage {
+// usage returns the machine's total processor use since it was created, across power cuts.
+func (m *machine) usage() cpuUsage {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	if m.host == nil {
@@ -58,7 +60,7 @@ func (m *machine) usage() usage {
 	return m.used.plus(m.host.group.usage())
 }
 
-// describeUsage tells a starved cluster from a broken one. internal/testkit/gotest reads its beginning.
+// describeUsage reports CPU time and waits, which distinguish an overloaded cluster from a broken one. internal/testkit/gotest parses its beginning.
 func (c *Cluster) describeUsage() string {
 	var ran time.Duration
 	var waits []string

@@ -10,7 +10,7 @@ import (
 )
 
 func TestAdmissionWaitsForIdleProcessors(t *testing.T) {
-	shares := []float64{0, idleWanted / 2, idleWanted}
+	shares := []float64{0, minIdleShare / 2, minIdleShare}
 	a := admission{always: 1, running: []string{"TestAdmission"}, measure: func() float64 {
 		share := shares[0]
 		shares = shares[1:]

@@ -24,10 +24,10 @@ type Budget struct {
 	tree             *Tree
 	services, chores memoryGroup
 	machine          capacity.Groups
-	found            map[string]int64 // by path: protections as they were before Protect
+	found            map[string]int64 // the memory protections before Protect changed them, by file path
 }
 
-// OpenBudget gives each later start a memory group. It returns nil without root or the memory controller.
+// OpenBudget enables memory accounting for all later starts, and returns the Budget. It returns nil without root or the memory controller.
 func (t *Tree) OpenBudget() *Budget {
 	services := memoryGroupOf(t.Root, t.holds, t.old)
 	if services.dir == "" || os.Geteuid() != 0 {
@@ -123,7 +123,7 @@ func (b *Budget) Protect(m shortage.Machine, services int64) {
 		if _, known := b.found[path]; !known {
 			b.found[path] = now
 		}
-		_ = set(path, text(max(bytes, b.found[path]))) // a container may not write all of them
+		_ = set(path, text(max(bytes, b.found[path]))) // inside a container, some of these files are not writable
 	}
 }
 
@@ -150,7 +150,7 @@ func (g *Group) Use() (now, peak int64) {
 	return m.use().Total(), readNumber(m.file("memory.peak", "memory.max_usage_in_bytes")) + readNumber(m.dir+"/memory.swap.peak")
 }
 
-// MemoryWaits returns the group's counters, and whether its own limit explains them.
+// MemoryWaits returns the group's memory stall counters, and whether it is at its own limit, which would explain them.
 func (g *Group) MemoryWaits() (w shortage.Waits, atLimit bool) {
 	if g.HoldsFamily() {
 		w.Stalled, _ = cgroup.Stall(g.dir, "memory", cgroup.Some)

@@ -32,7 +32,7 @@ const ChoreScore = shortage.ChoreScore
 type Chore struct {
 	dir       string // the cgroup v2 directory
 	memory    memoryGroup
-	shortages *oomNotifier // version 1 counts a kill only in the victim's group, which a drill's keeper removes
+	shortages *oomNotifier // needed because cgroup v1 counts a kill only in the victim's cgroup, which a drill's keeper removes
 }
 
 // NewChore creates a background task's cgroups within the Budget of the keeper with these roots. It returns nil if there is no Budget.
@@ -86,8 +86,8 @@ func removeTree(dir string) {
 	_ = unix.Rmdir(dir)
 }
 
-// Start calls start, which forks with sys, so that the process begins in the chore. The caller has locked its thread,
-// which is not the first of its process.
+// Start calls start, which must fork with sys, so that the process begins in the task's cgroups. The caller must have locked a thread other than the
+// main thread.
 func (c *Chore) Start(sys *syscall.SysProcAttr, start func() error) error {
 	if c == nil {
 		return start()
@@ -124,16 +124,16 @@ func (c *Chore) Start(sys *syscall.SysProcAttr, start func() error) error {
 
 // SetWeight sets the CPU weight of all background tasks together. All services together have the weight 100.
 func (c *Chore) SetWeight(weight int64) {
-	_ = set(filepath.Join(filepath.Dir(c.dir), "cpu.weight"), text(weight)) // only in version 2
+	_ = set(filepath.Join(filepath.Dir(c.dir), "cpu.weight"), text(weight)) // the file exists only in cgroup v2
 }
 
-// Usage returns its processor time and its memory so far.
+// Usage returns the task's CPU time so far, and its current memory use.
 func (c *Chore) Usage() (cpu time.Duration, memory int64) {
 	cpu, _ = (&Group{dir: c.dir}).CPUTime()
 	return cpu, c.memory.use().Resident
 }
 
-// DiskBytes returns what its processes have read and written.
+// DiskBytes returns the bytes that the task's processes have read from and written to disks.
 func (c *Chore) DiskBytes() (sum int64) {
 	_ = filepath.WalkDir(c.dir, func(dir string, e fs.DirEntry, err error) error {
 		if err == nil && e.IsDir() {
@@ -151,13 +151,13 @@ func (c *Chore) Peak() int64 {
 	return readNumber(c.memory.file("memory.peak", "memory.max_usage_in_bytes"))
 }
 
-// LackedMemory reports whether one of its processes was killed for the machine's shortage, and not for a limit inside a drill.
+// LackedMemory reports whether a process of the task was killed because the machine was short of memory, and not by a limit inside a drill.
 func (c *Chore) LackedMemory() bool {
 	kills := c.memory.kills()
 	return kills.Processes > 0 && kills.AtLimit == 0 || c.shortages.count() > 0 || isGroup(filepath.Join(c.dir, killedMarkerGroup))
 }
 
-// Close removes its groups.
+// Close removes the task's cgroups.
 func (c *Chore) Close() {
 	c.shortages.close()
 	removeTree(c.dir)

@@ -22,7 +22,7 @@ type CommandGroup struct {
 	lock *os.File // the directory; the lock tells EndCommands that the group's agent is alive
 }
 
-// NewCommandGroup makes a group below that of a chore, or below the agent's own if chore is nil.
+// NewCommandGroup creates a cgroup below that of the background task, or below the agent's own if chore is nil.
 func NewCommandGroup(chore *Chore) (*CommandGroup, error) {
 	parent, err := commandsParent(chore)
 	if err != nil {
@@ -79,7 +79,7 @@ func EndCommands() {
 	if err != nil {
 		return
 	}
-	entries, _ := os.ReadDir(own) // without the directory there are none
+	entries, _ := os.ReadDir(own) // if the directory cannot be read, there is nothing to end
 	for _, e := range entries {
 		if isCommand, _ := filepath.Match(commandPrefix+"*", e.Name()); !isCommand {
 			continue

@@ -33,7 +33,7 @@ func (m memoryGroup) kills() Kills {
 	return Kills{Processes: sumFields(events, "oom_kill"), AtLimit: sumFields(events, "oom")}
 }
 
-// Kills returns the counts. It is for one goroutine at a time.
+// Kills returns the group's OOM kill counters. It is not safe for concurrent use.
 func (g *Group) Kills() Kills {
 	kills := g.memory().kills()
 	if g.shortages != nil {
@@ -68,7 +68,7 @@ func newOOMNotifier(dir string) (*oomNotifier, error) {
 	return &oomNotifier{events: os.NewFile(uintptr(fd), "alarm")}, nil
 }
 
-// count returns how often it was raised. It does not wait.
+// count returns how many OOM events have occurred so far. It does not block.
 func (a *oomNotifier) count() int64 {
 	if a == nil {
 		return 0

@@ -13,7 +13,7 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// Owners says to whom the files of a container belong.
+// Owners holds the user namespaces that map the owners of a container's files.
 type Owners struct {
 	// Layers, Volumes and Kept are the user namespaces that map the ids on disk: of the image, of volumes, and of Root.Keep.
 	Layers, Volumes, Kept *os.File
@@ -22,7 +22,7 @@ type Owners struct {
 	Root  User // the container's root, as the node knows it
 }
 
-// Staged are the mounts from which a runtime puts a container together.
+// Staged lists the prepared mounts from which the OCI runtime assembles a container.
 type Staged struct {
 	Root  string
 	Binds []Bind
@@ -126,7 +126,7 @@ func (b Bind) mapOwners(mount int, ids *os.File) error {
 	return nil
 }
 
-// Dirs returns the group's directory in version 2, and those in version 1 by controller.
+// Dirs returns the group's cgroup v2 directory, and its cgroup v1 directories by controller.
 func (g *Group) Dirs() (version2 string, version1 map[string]string) { return g.dir, maps.Clone(g.old) }
 
 // remountWritable returns dir, or in its place a private mount of it if a container has it read-only.

@@ -13,7 +13,7 @@ import (
 
 // This file is for helper programs from an image, which the agent starts on a thread that ends with them.
 
-// CoverWithMemory gives the calling thread mounts of its own, and an empty file system at dir.
+// CoverWithMemory gives the calling thread a private mount namespace, and mounts an empty tmpfs at dir.
 func CoverWithMemory(dir string) error {
 	if err := unshareMounts(); err != nil {
 		return err
@@ -30,7 +30,7 @@ func (r Root) Become(owner *os.File, u User) error {
 	return errors.Join(ns.Close(), unix.Prctl(unix.PR_SET_NO_NEW_PRIVS, 1, 0, 0, 0))
 }
 
-// rootMaps has the results of AsRoot, by user and group.
+// rootMaps caches the results of AsRoot, by user and group id.
 var rootMaps sync.Map
 
 // AsRoot returns a user namespace that maps root to u, for Become. It is cached and stays open, and is nil without user namespaces.

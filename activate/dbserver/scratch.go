@@ -19,10 +19,10 @@ const (
 	maxSocketDirLength = 85
 )
 
-// Scratch is a database server that lives for one test restore. It has no network, sees only its own files, and dies with the agent.
+// Scratch is a temporary database server for one test restore. It has no network, sees only its own files, and dies with the agent.
 type Scratch struct {
 	Dir     string // holds the server's files
-	Sockets string // a directory with a short path
+	Sockets string // the directory for its sockets, which needs a short path
 	user    *runner.User
 }
 

@@ -23,7 +23,8 @@ const minHashDigits = 32
 // snapshotIdentity tells snapshots apart. The name alone does not: it may be a revision or a time, which can recur with other data.
 type snapshotIdentity struct{ name, digest string }
 
-// same reports whether two snapshots are known to hold the same data. A module's own hash counts too: it may leave out a dump's date.
+// same reports whether two snapshots are known to hold the same data. Equal names count if they are hashes, because a module's own hash may ignore
+// the dump's date.
 func (a snapshotIdentity) same(b snapshotIdentity) bool {
 	isHash := len(a.name) >= minHashDigits && strings.Trim(a.name, "0123456789abcdef") == ""
 	return a.digest == b.digest || isHash && a.name == b.name
@@ -72,7 +73,7 @@ func (w *work) checkRestored(ctx context.Context, before, wanted snapshotIdentit
 		return err
 	}
 	record, result := filepath.Join(w.in.StateDir, "restored"), wanted.digest+" "+now.digest
-	last, _ := os.ReadFile(record) // there is none before the first restore
+	last, _ := os.ReadFile(record) // the file does not exist before the first restore
 	if now.same(before) && !now.same(wanted) && string(last) != result {
 		wait.For(ctx, time.Second) // dumps that contain the time are equal only within a second, which proves nothing
 		if now, err = w.identifyCurrentData(ctx); err != nil {

@@ -73,7 +73,7 @@ type budgetLoop struct {
 	kills                     int64 // the machine's OOM kill counter
 
 	stall, choreStall shortage.Stall
-	calm              time.Time                 // when stall was last 0
+	calm              time.Time                 // the last time at which there was no stall
 	waits             map[string]shortage.Waits // by start id; recorded only while the machine is short of memory
 	choreWaits        shortage.Waits
 }
@@ -103,7 +103,7 @@ func (l *budgetLoop) step() time.Duration {
 	change := b.Services().Total() - l.rankedUse
 	changed := max(change, -change) >= l.machine.Ceiling/rankSteps
 	if changed || time.Since(l.looked) >= memoryCheckInterval {
-		l.recordOOMKills() // while the survey still shows the victims
+		l.recordOOMKills() // first, while the last survey still includes the killed processes
 		l.checkMemory(changed)
 		b.publish(l.memorySurvey)
 	}
@@ -209,7 +209,7 @@ func (l *budgetLoop) resolveMemoryStall(span time.Duration) {
 	}
 	l.stall = 0
 	live := l.k.liveInstances()
-	// Pages that wait for a mirror cannot be freed, which stalls every service. No kill would help.
+	// Dirty pages that wait for a blocked mirror disk cannot be freed, which stalls every service. Killing one would not help.
 	if slices.ContainsFunc(live, func(in *instance) bool { return l.k.wasHeld(in, time.Since(l.calm)) }) {
 		return
 	}

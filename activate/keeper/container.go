@@ -18,10 +18,10 @@ import (
 	"github.com/isonomia-mesh/isonomia/internal/net/hosts"
 )
 
-// Container is what a container needs beside Spec.Root and Spec.Launch. See activate/internal/oci/DESIGN.md.
+// Container holds the settings that a container needs in addition to Spec.Root and Spec.Launch. See activate/internal/oci/DESIGN.md.
 type Container struct {
 	Hostname string `json:"hostname"`
-	// User runs the program. Outside the container its ids are those of Spec.User.
+	// User is the user that runs the program inside the container. Outside the container, its ids are those of Spec.User.
 	User User `json:"user"`
 	// Runtime is the path of the OCI runtime to use. If empty, the first installed runtime is used.
 	Runtime string `json:"runtime,omitempty"`
@@ -58,7 +58,7 @@ func TryContainer(ctx context.Context, dir string) (runtime string, err error) {
 	return runtime, choice.Err
 }
 
-// forkContainer is the rest of forkInto for a container. Its process 1 becomes the keeper's child, and the start's main process.
+// forkContainer starts a container on behalf of forkInto. The container's PID 1 becomes the keeper's child, and the start's main process.
 func (k *keeper) forkContainer(in *instance, stdout, stderr *os.File) (<-chan syscall.WaitStatus, error) {
 	if !in.group.HoldsFamily() {
 		return nil, fmt.Errorf("%w: the keeper process cannot use cgroup v2", ErrContainer)

@@ -11,8 +11,8 @@ import (
 //
 // If the machine was paused beyond the time for their stop, they are frozen instead. They resume with the next Lease, unless they are revoked before.
 type Extension struct {
-	Stop      time.Duration `json:"stop_ns,omitempty"` // delays the stop signal
-	Kill      time.Duration `json:"kill_ns,omitempty"` // delays KILL
+	Stop      time.Duration `json:"stop_ns,omitempty"` // how much later than the node's lease the stop signal is sent
+	Kill      time.Duration `json:"kill_ns,omitempty"` // how much later SIGKILL is sent
 	Unlimited bool          `json:"unlimited,omitempty"`
 	// Revoked stops the processes now: frozen ones with SIGKILL, the others gracefully.
 	Revoked bool `json:"revoked,omitempty"`
@@ -48,7 +48,7 @@ func (c *leaseClock) extend(all Extensions) (until time.Duration) {
 	return c.now.Until
 }
 
-// freeze freezes a running start if it is too late for an orderly stop. It reports whether the start is frozen.
+// freeze freezes a service's processes if its lease expired too long ago for a graceful stop. It reports whether they are frozen.
 func (k *keeper) freeze(in *instance, late bool) bool {
 	in.mu.Lock()
 	defer in.mu.Unlock()
@@ -61,7 +61,7 @@ func (k *keeper) freeze(in *instance, late bool) bool {
 	return err == nil
 }
 
-// thaw lets a frozen start go on.
+// thaw resumes the frozen processes of a service after its lease was renewed.
 func (k *keeper) thaw(in *instance) {
 	in.mu.Lock()
 	defer in.mu.Unlock()

@@ -17,17 +17,17 @@ import (
 	"github.com/isonomia-mesh/isonomia/model/state"
 )
 
-// gateways are the networks of the keeper's containers: see activate/internal/net/gateway/DESIGN.md.
+// gateways manages the network gateways of the keeper's containers. See activate/internal/net/gateway/DESIGN.md.
 type gateways struct {
 	*gateway.Set
 	mu      sync.Mutex        // guards entries
-	entries *net.UnixListener // nil before the first container or proxy
+	entries *net.UnixListener // nil until the first container or proxy starts
 }
 
 // connectContainerNetwork gives a network to a container whose program does not run yet.
 func (k *keeper) connectContainerNetwork(in *instance, namespace *os.File) error {
 	s, options := in.spec, in.spec.Launch.Container
-	if options.HostNetwork { // the hooks treat it like a process
+	if options.HostNetwork { // the BPF hooks treat a container on the host network like a plain process
 		return nil
 	}
 	group, _ := in.group.Dirs()
@@ -55,7 +55,7 @@ func (k *keeper) logFor(start, line string) {
 	k.mu.Lock()
 	in := k.instances[start]
 	k.mu.Unlock()
-	if in != nil && k.gateways.Of(start) != nil { // a gateway outlives its container
+	if in != nil && k.gateways.Of(start) != nil { // a container's gateway may outlive the container
 		in.out.say("%s", line)
 	}
 }
@@ -138,7 +138,7 @@ func serveProxyDials(l *net.UnixListener, answers handoff.Keeper) {
 		case errors.Is(err, net.ErrClosed):
 			return
 		case err != nil:
-			time.Sleep(10 * time.Millisecond) // out of descriptors
+			time.Sleep(10 * time.Millisecond) // probably out of file descriptors
 		default:
 			go handoff.AnswerEntry(c, answers)
 		}

@@ -30,10 +30,10 @@ type Consumer struct {
 	ID      string `json:"id,omitempty"`
 	System  string `json:"system,omitempty"`
 	Service string `json:"service,omitempty"`
-	Memory  int64  `json:"memory,omitempty"` // bytes
+	Memory  int64  `json:"memory,omitempty"` // in bytes
 }
 
-// String is "" for the zero Consumer.
+// String describes the consumer for a message. It returns "" for the zero Consumer.
 func (c Consumer) String() string {
 	switch {
 	case c == Consumer{}:
@@ -111,7 +111,7 @@ type killWatch struct {
 	mu      sync.Mutex // taken before the mutexes of keeper and instance
 	counted confine.Kills
 	last    *Kill
-	over    bool // the start's group and log are being closed
+	over    bool // true once the start's cgroup and log are being closed
 }
 
 // recordOOMKills records what the kernel has killed since the last call, and returns the start's last kill, or nil.
@@ -192,7 +192,7 @@ func (k *keeper) explainShortage(victim *instance) Kill {
 	before := victim.consumer()
 	before.Use = had
 	before.Database = before.Database || slices.ContainsFunc(last.services, func(s shortage.Service) bool { return s.ID == before.ID && s.Database })
-	largest := shortage.Largest(slices.Concat(consumers(k.liveInstances()), last.services, []shortage.Service{before})) // the culprit may be dead too
+	largest := shortage.Largest(slices.Concat(consumers(k.liveInstances()), last.services, []shortage.Service{before})) // includes the last survey, because the largest consumer may have been killed too
 	k.mu.Lock()
 	defer k.mu.Unlock()
 	if in := k.instances[largest.ID]; in != nil {

@@ -17,8 +17,8 @@ import (
 // Measurement is what all processes of a start use.
 type Measurement struct {
 	ID      string        `json:"id"`
-	CPU     time.Duration `json:"cpu_ns"`            // since it began
-	Memory  int64         `json:"memory,omitempty"`  // anonymous and shared, in bytes; 0: not known
+	CPU     time.Duration `json:"cpu_ns"`            // total since the start began
+	Memory  int64         `json:"memory,omitempty"`  // anonymous and shared memory in bytes, or 0 if unknown
 	Swapped int64         `json:"swapped,omitempty"` // bytes in swap, not included in Memory
 	IO      int64         `json:"io,omitempty"`      // bytes read from and written to disks
 	Waits   confine.Waits `json:"waits,omitzero"`
@@ -26,8 +26,8 @@ type Measurement struct {
 	Service string        `json:"service,omitempty"`
 }
 
-// Measure returns what the starts use, and the traffic of the addresses that count it. A start that has ended in a
-// control group is reported once more, to one caller.
+// Measure returns the resource use of all starts, and the traffic of the addresses that count it. A start that has exited is reported one last time,
+// to one caller, if it had a cgroup.
 func (c *Client) Measure(ctx context.Context) ([]Measurement, []address.PortTraffic, error) {
 	r, err := c.call(ctx, request{Op: opMeasure})
 	return r.Measured, r.Traffic, err
@@ -46,7 +46,7 @@ type meter struct {
 
 	mu      sync.Mutex      // guards what follows
 	foreign map[string]bool // pids that do not descend from the keeper
-	scanned time.Time       // when all processes were read last
+	scanned time.Time       // when all processes were last read from /proc
 }
 
 // recordFinalMeasurement takes the last measurement of a start, so that one which lives between two measurements counts too.
@@ -153,7 +153,7 @@ func estimateResidentMemory(pids []int) int64 {
 	return (own + shared) << 10
 }
 
-// descendants returns the processes below the keeper. Zombies count: their parents have not inherited their times yet.
+// descendants returns the keeper's descendant processes. It includes zombies, because their CPU time is not yet added to their parents'.
 func (m *meter) descendants() map[int]proc {
 	m.mu.Lock()
 	defer m.mu.Unlock()

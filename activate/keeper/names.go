@@ -68,7 +68,7 @@ func (k *keeper) followNames(ctx context.Context) {
 	k.hosts.Follow(ctx, func(machineChanged bool) bool {
 		ok := true
 		for _, s := range k.list("") {
-			in, err := k.find(s.ID) // waits for a launch, which may have read the old names
+			in, err := k.find(s.ID) // find waits for a launch in progress, which may have read the old names
 			if err != nil || s.State == Exited || !k.needsHostsFile(in.spec) {
 				continue
 			}

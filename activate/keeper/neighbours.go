@@ -12,7 +12,7 @@ import (
 	"github.com/isonomia-mesh/isonomia/activate/internal/oci"
 )
 
-// A neighbour is a container that runs in the user and network namespaces of another, the owner. It ends when the owner ends.
+// A neighbour is a container that runs in the user and network namespaces of another container, the owner. It stops when the owner stops.
 
 // joinedNetwork links a container that shares another's network (a neighbour) to that network's owner.
 type joinedNetwork struct {
@@ -66,7 +66,7 @@ func (k *keeper) attachToNetworkOwner(in, owner *instance) bool {
 	return true
 }
 
-// reattach is attach for a neighbour that the keeper's previous program has started.
+// reattach reconnects a container to the owner of its network after an in-place upgrade of the keeper.
 func (k *keeper) reattach(in *instance) {
 	if owner := (behind{k}).find(in.spec.OwnerStart); owner != nil {
 		k.attachToNetworkOwner(in, owner)

@@ -24,7 +24,7 @@ const (
 	maxTableBytes     = 32 << 20
 )
 
-// tablePart is a piece of the JSON of a sockhook.Table.
+// tablePart is one chunk of a JSON-encoded sockhook.Table, which may be too large for one request.
 type tablePart struct {
 	Offset int    `json:"offset"`
 	Data   []byte `json:"data"`
@@ -73,7 +73,7 @@ func (c *Client) Redirects(ctx context.Context) (bool, error) {
 	return r.Redirects, err
 }
 
-// TryNetwork returns why a keeper could not redirect connections and close ports. The caller removes the empty control group afterwards.
+// TryNetwork returns an error if a keeper could not redirect connections and close ports. The caller removes the empty cgroup afterwards.
 func TryNetwork(group *os.File) error { return sockhook.Try(group) }
 
 // network holds the keeper's BPF hooks, which redirect connections to service names and enforce closed ports.
@@ -82,7 +82,7 @@ type network struct {
 	works func() bool // the result is cached for the life of this binary
 
 	mu     sync.Mutex // guards what follows; held while a table is applied
-	upload string     // the id of the table that is arriving
+	upload string     // the id of the rule table that is being received in parts
 	parts  []byte
 }
 

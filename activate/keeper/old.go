@@ -5,8 +5,8 @@ import (
 	"errors"
 )
 
-// Old reports whether the keeper is that of the first release: see state.OldKeeper. It speaks the same version of the
-// protocol as later ones, so only its operations tell it apart.
+// Old reports whether the running keeper is from the first release (see state.OldKeeper). It reports the same protocol version as later keepers, so
+// Old tests for an operation that it lacks.
 func (c *Client) Old(ctx context.Context) (bool, error) {
 	_, err := c.Addresses(ctx)
 	if errors.Is(err, ErrUnknownOp) {

@@ -32,10 +32,10 @@ const (
 
 // ProxyStatus is what the keeper knows about the node's proxy.
 type ProxyStatus struct {
-	PID       int               `json:"pid,omitempty"`       // of the process that takes new connections; 0: none runs
+	PID       int               `json:"pid,omitempty"`       // the proxy process that accepts new connections, or 0 if none runs
 	Listening map[string]string `json:"listening,omitempty"` // HOST:PORT by the name of the socket
 	Failed    map[string]string `json:"failed,omitempty"`    // why a socket could not be opened, by its name
-	Crashes   int               `json:"crashes,omitempty"`   // in quick succession, up to now
+	Crashes   int               `json:"crashes,omitempty"`   // number of recent crashes in quick succession
 	LastCrash string            `json:"last_crash,omitempty"`
 }
 
@@ -55,7 +55,7 @@ func (c *Client) Proxy(ctx context.Context) (ProxyStatus, error) {
 
 // proxy holds the sockets of the node's proxy, and runs it on demand: see node/internal/net/proxy.
 type proxy struct {
-	prepare     func() // called before each start
+	prepare     func() // called before each start of the proxy process
 	dir         string
 	children    *children
 	log         *slog.Logger
@@ -67,7 +67,7 @@ type proxy struct {
 	processes map[int]string // control socket names by pid, including proxies that are draining
 	pid       int            // the proxy process that currently serves the sockets
 	channel   *net.UnixConn  // connection to that process
-	watch     *os.File       // readable when a client waits; nil while a proxy runs
+	watch     *os.File       // becomes readable when a client connects; nil while a proxy runs
 	pause     wait.Backoff
 	notBefore time.Time
 	crashes   int
@@ -134,7 +134,7 @@ func (p *proxy) drain() {
 	p.channel, p.pid = nil, 0
 }
 
-// awaitClient starts the proxy when a client waits, unless it runs. It replaces an earlier call. Called with mu held.
+// awaitClient arranges to start the proxy when a client connects, unless it runs. It cancels an earlier call. Called with mu held.
 func (p *proxy) awaitClient() {
 	if p.watch != nil {
 		_ = p.watch.Close()
@@ -324,7 +324,7 @@ func (kept proxyHandover) closeOnExec() {
 	}
 }
 
-// inherit takes over from the keeper's previous program, if any, and removes the control sockets of dead proxies.
+// inherit takes over the proxy after an in-place upgrade of the keeper, and removes the control sockets of dead proxies.
 func (p *proxy) inherit(w *will) {
 	p.mu.Lock()
 	defer p.mu.Unlock()

@@ -15,7 +15,7 @@ import (
 // ProxySocket is an address at which the keeper listens for the proxy.
 type ProxySocket struct {
 	Host string `json:"host,omitempty"` // empty means all addresses
-	Port int    `json:"port,omitempty"` // 0: any free one, the same for TCP and UDP
+	Port int    `json:"port,omitempty"` // 0 means any port that is free for both TCP and UDP
 	TCP  bool   `json:"tcp,omitempty"`
 	UDP  bool   `json:"udp,omitempty"`
 	// Loopback limits it to IPv4 on the loopback device.
@@ -35,7 +35,7 @@ func (h *heldSocket) close() {
 	}
 }
 
-// keep adds the descriptor of a socket, and closes the original.
+// keep stores a duplicate of a socket's file descriptor, and closes the original.
 func (h *heldSocket) keep(socket io.Closer, at net.Addr) error {
 	defer socket.Close()
 	raw, err := socket.(syscall.Conn).SyscallConn()
@@ -127,7 +127,7 @@ func watchSockets(sockets map[string]heldSocket) (*os.File, error) {
 	return os.NewFile(uintptr(all), "the proxy's sockets"), nil
 }
 
-// awaitReadable also returns if the file is closed or nil.
+// awaitReadable blocks until the epoll file is readable. It also returns if the file is closed or nil.
 func awaitReadable(watch *os.File) {
 	if raw, err := watch.SyscallConn(); err == nil {
 		_ = raw.Read(func(fd uintptr) bool {

@@ -18,8 +18,7 @@ func ScratchMain(dir string) error { return run(dir, withCgroups) }
 // scratchWeights are a tenth of the usual share of the processor, by the file of a control group that takes them.
 var scratchWeights = map[string]string{"cpu.weight": "10", "cpu.shares": "102"}
 
-// Yield gives the keeper's later starts the niceness of the caller, and a small share of a busy processor. The keeper must
-// lead its process group.
+// Yield gives the services that this keeper starts later the caller's niceness, and a low CPU weight. The keeper must lead its process group.
 func (c *Client) Yield() {
 	if raw, err := unix.Getpriority(unix.PRIO_PROCESS, 0); err == nil {
 		_ = unix.Setpriority(unix.PRIO_PGRP, c.PID(), 20-raw)

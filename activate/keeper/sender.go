@@ -100,8 +100,8 @@ func (in *instance) classifySender(pid int) (int, senderRole) {
 
 // notifySettings are the settings that a service has changed with sd_notify messages. They survive an upgrade of the keeper.
 type notifySettings struct {
-	Access state.NotifyAccess `json:"access,omitempty"` // NOTIFYACCESS
-	Named  int                `json:"named,omitempty"`  // MAINPID, if the service itself has sent it
+	Access state.NotifyAccess `json:"access,omitempty"` // set by the message NOTIFYACCESS
+	Named  int                `json:"named,omitempty"`  // set by the message MAINPID, if the service itself has sent it
 	Dog    watchdogSettings   `json:"dog,omitzero"`
 }
 

@@ -10,16 +10,16 @@ import (
 // which a mirror has held writes.
 const watchdogSteps = 10
 
-// Values of WATCHDOG_USEC.
+// Special values and limits of WATCHDOG_USEC.
 const (
 	watchdogOff = time.Duration(-1)
 	minWatchdog = 100 * time.Millisecond
-	maxWatchdog = 366 * 24 * time.Hour // longer is off
+	maxWatchdog = 366 * 24 * time.Hour // a longer timeout turns the watchdog off
 )
 
 // watchdogSettings are what a start has said about its watchdog.
 type watchdogSettings struct {
-	Timeout   time.Duration `json:"timeout_ns,omitempty"` // 0: Spec.Watchdog
+	Timeout   time.Duration `json:"timeout_ns,omitempty"` // if 0, Spec.Watchdog applies
 	Triggered bool          `json:"triggered,omitempty"`
 	// Delegate is the process that last pinged the watchdog, or 0 if the service itself ever has. The watchdog ends with that process, unless Relayed
 	// is set: then each message has a different sender, as with a shell script.

@@ -10,9 +10,9 @@ import (
 // serverConfig holds the settings that a temporary server copies from the real one, because they decide whether a dump loads.
 type serverConfig struct {
 	product
-	base      string   // the directory of the installation
+	base      string   // the server's installation directory
 	adminHost string   // host of the administrator's account, which objects may name as definer although no snapshot contains it
-	layout    []string // options that must be given when the server's files are made
+	layout    []string // options that must be set when the server's data directory is initialized
 	options   []string
 	zones     []string // names of time zones, which events may have
 	databases []string

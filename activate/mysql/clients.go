@@ -12,7 +12,7 @@ import (
 // clientProgram is the command-line client of one product. Either works with both servers.
 type clientProgram struct {
 	name   string
-	script []string // options for running a script
+	script []string // the client's options for running a script
 	closed []string // options for an interactive user who must not run programs or read files through the client
 }
 
@@ -20,12 +20,12 @@ type clientProgram struct {
 var clientPrograms = []clientProgram{
 	{
 		name:   "mariadb",
-		script: []string{"--loose-skip-print-query-on-error"}, // statements hold data, and digests of passwords
+		script: []string{"--loose-skip-print-query-on-error"}, // do not print failed statements, which contain data and password hashes
 		closed: []string{"--sandbox"},
 	},
 	{
 		name:   "mysql",
-		script: []string{"--comments"}, // it would strip MariaDB's executable comments
+		script: []string{"--comments"}, // without it, the client would strip MariaDB's executable comments
 		// MySQL's client has no sandbox, and disables its built-in commands only in batch mode.
 		closed: []string{"--batch", "--binary-mode", "--table", "--unbuffered", "--force"},
 	},

@@ -105,7 +105,7 @@ func (c *component) isDamaged(ctx context.Context) bool {
 	if err != nil || c.is.isMySQL() {
 		return false
 	}
-	entries, _ := os.ReadDir(dir) // an agent that is not root cannot look
+	entries, _ := os.ReadDir(dir) // an agent that is not root cannot read the directory
 	return slices.ContainsFunc(entries, func(e fs.DirEntry) bool {
 		ext := filepath.Ext(e.Name())
 		table, _, _ := strings.Cut(strings.TrimSuffix(e.Name(), ext), "#")

@@ -97,8 +97,8 @@ const databaseGrants = "(SELECT User, Db FROM mysql.db UNION SELECT User, Db FRO
 // accountInventory lists a server's accounts, and which of them have privileges outside one database.
 type accountInventory struct {
 	database string
-	exists   map[string]bool // by account
-	outside  map[string]bool // by user or role: it has rights beyond the database
+	exists   map[string]bool // keyed by account
+	outside  map[string]bool // keyed by user or role; true if it has privileges outside the database
 }
 
 // affectsOnlyThisDatabase reports whether a change of a user or role, with any host, concerns no other database.
@@ -114,7 +114,7 @@ SELECT JSON_ARRAY('outside', User) FROM mysql.user WHERE 'Y' IN (Select_priv, In
 SELECT JSON_ARRAY('outside', User) FROM %s WHERE SUBSTRING_INDEX(%s, '.', 1) <> %s;
 SELECT JSON_ARRAY('member', User, Role) FROM %s;`, databaseGrants, plain("Db"), literal(database), roleMembers))
 	c := accountInventory{database, map[string]bool{}, map[string]bool{}}
-	for known := -1; known < len(c.outside); { // until all members of members are found
+	for known := -1; known < len(c.outside); { // repeat until all indirect members of roles are found
 		known = len(c.outside)
 		for _, r := range rows {
 			if kind := r.Text(0); kind == "exists" {

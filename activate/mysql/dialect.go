@@ -36,14 +36,14 @@ var (
 	// grantedRoles is a query for each user and host with a role that it has.
 	grantedRoles = perProductSQL("SELECT JSON_ARRAY(User, Host, Role) FROM mysql.roles_mapping", "SELECT JSON_ARRAY(TO_USER, TO_HOST, CONCAT(FROM_USER, '@', FROM_HOST)) FROM mysql.role_edges")
 
-	// isRole is a condition on the columns User and Host.
+	// isRole is a SQL condition on the columns User and Host that is true for roles.
 	isRole = perProductSQL("Host = ''", "(User, Host) IN (SELECT FROM_USER, FROM_HOST FROM mysql.role_edges)")
 
 	// markCommentSQL selects, for a row of information_schema.SCHEMATA, the comment that marks the database as managed.
 	markCommentSQL = perProductSQL("SCHEMA_COMMENT",
 		"IFNULL((SELECT TABLE_COMMENT FROM information_schema.TABLES WHERE TABLE_SCHEMA = CONCAT(SCHEMA_NAME, '"+marker+"') AND TABLE_NAME = 'mark'), '')")
 
-	// showCreateUser precedes an account. MySQL's password hashes have any bytes.
+	// showCreateUser is SQL to put before an account name. It makes MySQL print password hashes in hex, because they may contain any bytes.
 	showCreateUser = "SET sql_mode = ''" + perProductSQL("", ", print_identified_with_as_hex = 1") + ";\nSHOW CREATE USER "
 )
 

@@ -26,7 +26,7 @@ type globalVariable struct {
 }
 
 var (
-	// A value is larger in a dump than in its table.
+	// Dumps and loads need large packets, because a value is larger in a dump than in its table.
 	largePackets = globalVariable{"max_allowed_packet", maxPacket, "TRUE"}
 	// With a binary log only SUPER may create triggers and functions, since replicas would run them. With a log of rows they do not.
 	trustedCreators = globalVariable{"log_bin_trust_function_creators", 1, "@@GLOBAL.log_bin AND @@GLOBAL.binlog_format = 'ROW'"}

@@ -17,7 +17,7 @@ import (
 // jsonMark delimits a JSON document in a dumped row. It cannot occur in data, because both QUOTE and JSON escape it.
 const jsonMark = "\x1a"
 
-// jsonPlace is where a value stands in a document.
+// jsonPlace says whether a value is at a JSON document's root, in an object, or in an array.
 type jsonPlace int
 
 const (
@@ -89,7 +89,7 @@ func (types jsonTypes) byToken(document string) map[int]string {
 	for token := range jsonTokens(document) {
 		switch {
 		case token == "," || token == " ":
-		case token == ":" && len(open.values) > 0: // that was a key
+		case token == ":" && len(open.values) > 0: // the previous token was a key, not a value
 			open.values = open.values[:len(open.values)-1]
 		case (token == "}" || token == "]") && open.outer != nil:
 			open = open.outer

@@ -17,8 +17,8 @@ import (
 )
 
 const (
-	liveLockWaitSeconds = 1  // seconds for a lock in a database that is in use
-	idleLockWaitSeconds = 60 // seconds for a lock in a database that is stopped
+	liveLockWaitSeconds = 1  // how long to wait for a lock in a database that is in use
+	idleLockWaitSeconds = 60 // how long to wait for a lock in a database that is stopped
 
 	maxLockPolls           = 200 // polls of one millisecond each, for all tables of one attempt
 	maxLockRounds          = 10  // rounds of locking tables that were created meanwhile
@@ -32,8 +32,8 @@ const (
 
 // consistentView is a database frozen at one point in time by locks and a transaction. DESIGN.md explains the order of the locks.
 type consistentView struct {
-	snapshot *session // its transaction sees InnoDB's tables, and keeps DDL off them
-	locker   *session // keeps writers off the other tables; nil if there are none
+	snapshot *session // its transaction reads the InnoDB tables, and blocks DDL on them
+	locker   *session // blocks writes to the non-InnoDB tables; nil if there are none
 
 	tables      []table // the tables that locker holds come first
 	definitions *definitions
@@ -93,7 +93,7 @@ func (m *consistentView) close() {
 	}
 }
 
-// ddlCounters shows an object that came and went between two lists of names. It counts for the whole server.
+// ddlCounters reads the server-wide counters of DDL statements. They reveal an object that was created and dropped between two listings.
 const ddlCounters = "SHOW GLOBAL STATUS WHERE Variable_name REGEXP '^Com_(drop|rename)_(table|sequence|view|function|procedure|event)$|^Com_create_view$';"
 
 // tryFreeze makes one attempt. Views, routines, events and new tables cannot be locked, so it reads them before and after the moment.
@@ -165,7 +165,7 @@ func firstDifferingName(a, b []string) string {
 	return cmp.Or(slices.Concat(a[n:], b[n:])...)
 }
 
-// lock locks every table, beginning with first. It returns the names of tables and views, and for each table whether locker has it.
+// lock locks every table, beginning with first. It returns the names of tables and views, and for each table whether the locker session holds it.
 func (m *consistentView) lock(connect func() (*session, error), first string) (names []string, locked map[string]bool, err error) {
 	q := m.snapshot
 	lister := q
@@ -248,7 +248,7 @@ func (q *session) awaitTables() (views map[string]bool, others []string, err err
 			continue
 		}
 		there := []string{name}
-		if q.maria { // on MySQL each table that has just been dropped would end the attempt
+		if q.maria { // only on MariaDB: on MySQL, any table that was just dropped would end the attempt
 			if there, err = q.lockMetadata(there, true); err != nil {
 				return nil, nil, err
 			}

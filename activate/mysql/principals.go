@@ -13,10 +13,10 @@ import (
 // Privileges is set only if the principal can be a role.
 type principal struct {
 	grant
-	Global   []string `json:"global,omitempty"`   // a definer's privileges on all databases
+	Global   []string `json:"global,omitempty"`   // a definer's global privileges
 	Roles    []string `json:"roles,omitempty"`    // those of its roles that have rights on the database
-	Default  string   `json:"default,omitempty"`  // one of Roles
-	Defaults []string `json:"defaults,omitempty"` // on MySQL, which allows several
+	Default  string   `json:"default,omitempty"`  // the default role, which is one of Roles
+	Defaults []string `json:"defaults,omitempty"` // the default roles on MySQL, which allows several
 }
 
 const allPrivileges = "ALL PRIVILEGES"
@@ -42,7 +42,7 @@ func definerOf(definer string) grant {
 // grantSummary is the parsed result of SHOW GRANTS for an account or role. For a role it includes the roles granted to that role.
 type grantSummary struct {
 	global      []string
-	own         string   // its own privileges on the database
+	own         string   // the privileges that it has directly on the database
 	elsewhere   []string // other databases on which it has rights
 	defaultRole string
 }
@@ -98,7 +98,7 @@ func (s server) addPrincipals(ctx context.Context, database string, d *definitio
 	if err != nil {
 		return err
 	}
-	wanted := map[grant]bool{} // true: it is wanted even without global rights
+	wanted := map[grant]bool{} // true if the principal is needed even without global privileges
 	for _, definer := range d.definers {
 		wanted[definerOf(definer)] = definerOf(definer).Host == ""
 	}

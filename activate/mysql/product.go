@@ -15,9 +15,9 @@ import (
 // product is MariaDB or Oracle's MySQL, in one version.
 type product struct {
 	name    string // types.ProductMariaDB or types.ProductMySQL
-	version string // as 8.4.2
+	version string // such as 8.4.2
 
-	literalGrants bool // partial_revokes is on, so the database in a grant is no pattern
+	literalGrants bool // partial_revokes is on, so a database name in a GRANT is literal, and not a pattern
 }
 
 // productOf reads the result of VERSION(), or what a server's program prints for --version.

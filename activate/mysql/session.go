@@ -26,7 +26,7 @@ type session struct {
 
 	in    io.WriteCloser
 	out   *bufio.Reader
-	mark  string // a line that ends an answer
+	mark  string // a random line that marks the end of a query's output
 	wait  func() error
 	close func()
 }
@@ -71,7 +71,7 @@ func (s server) connect(ctx context.Context, database string, lockWait int) (*se
 	return q, nil
 }
 
-// fail records err, unless an earlier error explains it.
+// fail records err, unless the session has failed already.
 func (q *session) fail(err error) { q.err = cmp.Or(q.err, err) }
 
 // runScripts runs scripts, and returns the output of those that succeeded.

@@ -17,8 +17,8 @@ type piece struct {
 	// executable comments stay. It is empty unless text is a whole statement.
 	bare        string
 	end         string // the delimiter that follows text, and the line's end if that is next
-	line        int    // on which text begins
-	conditional bool   // it has an executable comment
+	line        int    // the line on which text begins
+	conditional bool   // true if the piece has an executable comment
 }
 
 // splitter splits a SQL script into statements, as the mysql client does.
@@ -26,9 +26,9 @@ type splitter struct {
 	in         *bufio.Reader
 	delimiter  string
 	line       int
-	closer     string // what ends the open quote or comment
+	closer     string // the text that closes the current quote or comment
 	executable bool   // inside /*! */
-	long       bool   // inside a statement of several pieces
+	long       bool   // true inside a statement that spans several pieces
 	text, bare []byte
 }
 

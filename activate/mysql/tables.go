@@ -14,14 +14,14 @@ type table struct {
 	name      string
 	sequence  bool
 	versioned bool     // system-versioned: its row history is dumped too
-	period    bool     // it declares its own ROW START and ROW END columns
-	needsLock bool     // a transaction's snapshot does not cover it
+	period    bool     // the table declares its own ROW START and ROW END columns
+	needsLock bool     // the table is not transactional, so it must be locked while it is read
 	borrowed  bool     // its rows are stored in other tables (MERGE, FEDERATED, SPIDER)
-	heap      int64    // bytes that it has in the MEMORY engine
-	columns   []string // those that can be written, quoted
+	heap      int64    // the table's size in bytes, if it uses the MEMORY engine
+	columns   []string // quoted names of the writable columns
 	values    []string // for each column, an expression that prints its value as a literal
-	hashed    []string // likewise, for the hash of a row
-	untyped   int      // see jsonWriter
+	hashed    []string // for each column, the expression that goes into a row's hash
+	untyped   int      // number of JSON values that lost their type; see jsonWriter
 	key       []string // columns of the primary key, quoted
 	declared  []column
 	create    string

@@ -32,7 +32,7 @@ type dumpAttempt struct {
 	dumper
 	name, dir    string
 	large        activate.FileSink
-	restrict     bool          // pg_dump supports \restrict
+	restrict     bool          // true if pg_dump supports \restrict
 	lockTimeLeft time.Duration // remaining time for waiting for locks
 }
 
@@ -92,7 +92,7 @@ func (a *dumpAttempt) try(ctx context.Context, strict bool) (activate.Payload, e
 	return a.payload(r)
 }
 
-// read takes the snapshot and runs the workers under the guard's watch.
+// read takes the transaction snapshot and runs the dump's workers, while the guard session keeps them from blocking.
 func (a *dumpAttempt) read(ctx context.Context, g *guard, r *dumpResults) error {
 	ctx, fail := context.WithCancelCause(ctx)
 	defer fail(nil)
@@ -139,7 +139,7 @@ func (a *dumpAttempt) snapshot(ctx context.Context, fail func(error), g *guard) 
 	fail(cause)
 	g.terminateWorkers()
 	if <-begun; t != nil {
-		_ = t.end() // it was killed
+		_ = t.end() // the error is expected, because the session was killed
 	}
 	return nil, cause
 }

@@ -30,8 +30,8 @@ func serverFor(in activate.Instance) server {
 	}
 	s.user, s.password, s.socket, s.by = pglocal.Superuser, "", in.CarrierSockets, runner.Nobody()
 	s.version = pglocal.ServerMajor(in.CarrierSockets)
-	s.options = " -c synchronous_commit=local"                            // see awaitReplicas
-	if socket, err := pglocal.FindSocket(in.CarrierSockets); err == nil { // else the programs say that they cannot connect
+	s.options = " -c synchronous_commit=local"                            // commits do not wait for replicas; see awaitReplicas
+	if socket, err := pglocal.FindSocket(in.CarrierSockets); err == nil { // otherwise the client programs report that they cannot connect
 		s.socket, s.port = socket.Dir, socket.Port
 	}
 	if owner, err := statedir.OwnerAt(in.CarrierSockets); err == nil && (owner == nil || owner.UID != 0) { // a new directory belongs to root at first

@@ -10,7 +10,7 @@ type dumpScope string
 
 const (
 	scopeRows        dumpScope = "r" // the whole dump
-	scopeDefinitions dumpScope = "d" // only its definitions, which are done early
+	scopeDefinitions dumpScope = "d" // only the dump's definitions, which are finished early
 )
 
 // catalog selects objects of a system catalog that PostgreSQL reads in their current version, ignoring the transaction's snapshot, when it resolves a
@@ -19,7 +19,7 @@ type catalog struct {
 	table, where string
 	scope        dumpScope
 	version      string // an expression that changes with the object
-	lockRows     bool   // no lock on a relation keeps the objects from changing
+	lockRows     bool   // true if no relation lock protects these objects, so their catalog rows must be locked
 }
 
 const (

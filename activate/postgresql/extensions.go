@@ -55,7 +55,7 @@ func (c component) allowedExtensions(ctx context.Context) ([]string, error) {
 	trusted, err := c.names(ctx, "SELECT json_build_array(name) FROM pg_available_extension_versions GROUP BY name HAVING bool_and(trusted OR NOT superuser);")
 	var present string
 	if name := c.state(); name != "" {
-		_ = c.admit(ctx, name, func() (err error) { // a damaged database allows nothing
+		_ = c.admit(ctx, name, func() (err error) { // if the database is damaged, it adds no allowed extensions
 			ask := c.psql(name)
 			ask.Stdin = strings.NewReader(pinned + "SELECT extname FROM pg_extension;")
 			present, err = runner.Output(ctx, ask)

@@ -22,8 +22,8 @@ var errDisturbed = errors.New("the dump was disturbed by other activity in the d
 // the snapshot is taken, because TRUNCATE and table rewrites hide rows from older snapshots. DESIGN.md explains why it causes no deadlock.
 type guard struct {
 	*transaction
-	strict   bool     // it also locks catalog rows
-	versions []string // of the objects in the snapshot
+	strict   bool     // true if the guard also locks catalog rows
+	versions []string // versions of the objects in the transaction snapshot
 	released bool     // true once the locks of scopeDefinitions are released
 }
 
@@ -32,7 +32,7 @@ type catalogObject struct {
 	catalog  string
 	oid      int64
 	row      bool   // the lock in question is on that row, not on the relation that it describes
-	nameHash string // of a busy relation; see nameHash
+	nameHash string // identifies a locked relation; see nameHash
 }
 
 // find returns the first object that statements print; nil if there is none.
@@ -164,7 +164,7 @@ const inThisDatabase = "database = (SELECT oid FROM pg_database WHERE datname = 
 // refreshActivitySQL makes pg_stat_activity current, which is otherwise read once in a transaction. It prints an empty line.
 const refreshActivitySQL = "SELECT pg_stat_clear_snapshot();\n"
 
-// explain returns an error of a kind, with the value of an expression as its reason.
+// explain returns an error that wraps kind, with the value of a SQL expression as its reason.
 func (g *guard) explain(kind error, expression string) error {
 	rows, err := g.query(refreshActivitySQL + "SELECT json_build_array(" + expression + ");")
 	if err != nil || len(rows) == 0 {
@@ -252,5 +252,5 @@ func (g *guard) unblock(waiting []dbserver.Row, before map[waiter]time.Time) (si
 
 // terminateWorkers ends the workers' sessions. A session that waits or computes keeps its locks when only its client is killed.
 func (g *guard) terminateWorkers() {
-	_, _ = g.query(refreshActivitySQL + "SELECT json_build_array(pg_terminate_backend(pid)) " + workerSessionsSQL + ";") // it fails if the server has gone
+	_, _ = g.query(refreshActivitySQL + "SELECT json_build_array(pg_terminate_backend(pid)) " + workerSessionsSQL + ";") // fails only if the server is gone
 }

@@ -21,7 +21,7 @@ type archive struct {
 	database, dir string
 	mender        *dumpFixer
 	source        string   // the name of the exported database, or "" if unknown
-	owners        []string // the roles that may own its objects; NAME.owner is a member of each
+	owners        []string // the roles that may own the dump's objects; NAME.owner is a member of each
 	begun         bool     // true once a raw dump has reached its first CREATE statement
 }
 
@@ -119,7 +119,7 @@ func (a *archive) loadIntoEmptyDatabase(ctx context.Context, on serverRoles, sec
 	err = a.asOwner(ctx, a.database, func(own server) error {
 		if guard == "" { // this psql version executes a dump's backslash commands, so it must not run as a user that the server trusts
 			own.by, own.childless = runner.Nobody(), true
-			if a.by != nil { // that user cannot open a carrier's socket
+			if a.by != nil { // the user nobody cannot open a managed server's socket, so connect over TCP
 				addresses := slices.Collect(a.addresses(ctx))
 				own.socket = addresses[len(addresses)-1]
 			}
@@ -206,7 +206,7 @@ func (a *archive) withoutOwners(s dumpStatement) string {
 	if ownershipPattern.MatchString(s.bare) || adminOnlyPattern.MatchString(s.bare) || a.mender.of.raw && a.shouldSkip(s) {
 		return ""
 	}
-	if f := s.find(createSchema); f != nil { // an extension may be in it already
+	if f := s.find(createSchema); f != nil { // the schema may exist already for an extension
 		return "CREATE SCHEMA IF NOT EXISTS " + f[1]
 	}
 	if f := s.find(publishesAll); f != nil { // needs a superuser, but runs no code

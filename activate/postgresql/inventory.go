@@ -18,12 +18,12 @@ const maxInventoryBytes = 4 << 20
 
 // inventory digests the definitions in a dump.
 type inventory struct {
-	lines []string // one for each object and grant; nil beyond maxInventoryBytes
+	lines []string // one line for each object and grant; nil once they exceed the size limit
 	size  int      // total bytes of those lines
 	sum   uint64   // sum of the lines' hashes
 
 	definitions hash.Hash
-	skipping    bool // in the entry of a large object
+	skipping    bool // true inside the dump entry of a large object
 }
 
 func newInventory() *inventory { return &inventory{definitions: sha256.New()} }

@@ -60,8 +60,8 @@ func (p packageRunner) runFile(ctx context.Context, database string, text io.Rea
 	return err
 }
 
-// restoreOwnerMemberships makes the owner a member of the database's other owners again, whose tables its views and routines may use. A
-// load leaves out the roles that other databases share.
+// restoreOwnerMemberships makes NAME.owner a member of the database's other owners again, because its views and routines may use their tables. A load
+// omits the memberships in roles that other databases share.
 func (p packageRunner) restoreOwnerMemberships(ctx context.Context, database string) error {
 	if p.key == "" {
 		return nil

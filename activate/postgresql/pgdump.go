@@ -37,7 +37,7 @@ func (s server) expandCustom(ctx context.Context, dir string) (remove func(), er
 	defer custom.Close()
 	path := filepath.Join(dir, plainFile)
 	remove = func() { _ = os.Remove(path) }
-	for i := range s.dirs { // a later version reads more formats
+	for i := range s.dirs { // try each installed version, because a later pg_restore reads more formats
 		remove()
 		err = expandWith(ctx, s.dirs[i:], custom, path)
 		if failed, ok := errors.AsType[*runner.Error](err); !ok || !strings.Contains(failed.Stderr, "unsupported version") {

@@ -18,10 +18,10 @@ import (
 	"github.com/isonomia-mesh/isonomia/model/types"
 )
 
-// dumper is a server with the pg_dump that suits it best.
+// dumper is a server together with the pg_dump version that best matches it.
 type dumper struct {
 	server
-	release       string // of the server, as "15.8"
+	release       string // the server's version, such as "15.8"
 	major, client int    // the major versions of the server and of pg_dump
 }
 

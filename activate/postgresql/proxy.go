@@ -30,10 +30,10 @@ const (
 	authenticationMessage = 'R'
 
 	lengthBytes           = 4
-	maxEditedMessageBytes = 1 << 20 // longer messages pass unchanged
+	maxEditedMessageBytes = 1 << 20 // longer messages are forwarded unchanged
 
-	insufficientPrivilege = "C42501" // a field of an error
-	passwordRequired      = "C2F003" // of dblink and postgres_fdw
+	insufficientPrivilege = "C42501" // the SQLSTATE field of an error message
+	passwordRequired      = "C2F003" // the SQLSTATE with which dblink and postgres_fdw refuse
 )
 
 // runProxied is like run, with a single connection. denied reports that the last error was for lack of rights.
@@ -137,7 +137,7 @@ func forwardAnswers(client, upstream net.Conn, d delegate) (denied bool) {
 		switch kind {
 		case authenticationMessage: // psql has no TLS to bind to
 			return bytes.Replace(body, []byte("SCRAM-SHA-256-PLUS\x00"), nil, 1)
-		case errorMessage: // without the context of delegation, which the file's author did not write
+		case errorMessage: // drop the fields about the generated function calls, which the file's author did not write
 			fields := strings.Split(string(body), "\x00")
 			denied = slices.Contains(fields, insufficientPrivilege) || slices.Contains(fields, passwordRequired)
 			return []byte(strings.Join(slices.DeleteFunc(fields, func(f string) bool {

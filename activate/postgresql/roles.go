@@ -22,7 +22,7 @@ type role struct {
 	In         []string     `json:"in,omitempty"`       // Groups for releases up to 85000fe, which wrote them quoted
 	Groups     []membership `json:"groups,omitempty"`
 	Attributes []string     `json:"attributes,omitempty"`
-	Settings   []setting    `json:"settings,omitempty"` // for all databases
+	Settings   []setting    `json:"settings,omitempty"` // the role's settings for all databases
 	Comment    string       `json:"comment,omitempty"`
 	Stub       bool         `json:"stub,omitempty"` // the role only has to exist: a group without rights in this database, or the server's first superuser
 }
@@ -111,13 +111,13 @@ type serverRole struct {
 	super    bool
 	ours     bool // this service's databases use the role, or one of its groups
 	theirs   bool // other databases use the role, or one of its groups
-	powerful bool // it has an attribute or a predefined role, or one of its groups has
+	powerful bool // the role or one of its groups has a special attribute or a predefined role
 	expires  bool
 	bypasses bool     // the role has BYPASSRLS
 	settings []string // NAME=VALUE
 }
 
-// shared reports whether a change of the role may affect more than the component.
+// shared reports whether a change of the role may affect other databases than this service's.
 func (r serverRole) shared() bool { return r.super || r.theirs || r.powerful && !r.ours }
 
 // serverRoles are a server's roles by name.
@@ -152,7 +152,7 @@ func (c component) serverRoles(ctx context.Context) (serverRoles, error) {
 
 func (c component) ownerRole() string { return c.name + ownerEnd }
 
-// manages reports whether the module itself decides how a role logs in.
+// manages reports whether the role is one of the module's own, whose login the module controls.
 func (c component) manages(role string) bool {
 	return role == types.UsersRole(c.name) || role == c.ownerRole() || strings.HasPrefix(role, c.name+types.LoginMark)
 }

@@ -15,7 +15,7 @@ const maxStatementBytes = 1 << 20
 // dumpStatement is one statement of a dump, or one line between two of them.
 type dumpStatement struct {
 	text string
-	bare string // as in entry; "" for rows and for pieces of a long statement
+	bare string // text with quoted parts blanked out; "" for data rows and for pieces of a long statement
 }
 
 // find matches the bare text, and returns the real text of the submatches; nil if there is no match.

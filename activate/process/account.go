@@ -22,7 +22,7 @@ import (
 	"github.com/isonomia-mesh/isonomia/activate/runner"
 )
 
-// Account is a user as a service knows it: in a container, the ids are the container's.
+// Account is a user account as a service sees it. In a container, the ids are those inside the container.
 type Account struct {
 	keeper.User
 	Home      string

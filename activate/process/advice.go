@@ -10,15 +10,15 @@ import (
 
 // Advice holds optional callbacks with which the caller of Start influences readiness checks. Each may be nil.
 type Advice struct {
-	// Serves reports whether a program without a health check has all ports open that it is going to open.
+	// Serves reports whether a program without a health check has opened all the ports that it is expected to open.
 	Serves func(pid int) bool
-	// Overtime returns how much longer a start may take that has missed its deadline. It is asked again after that time.
+	// Overtime returns how much longer to wait for a start that has missed its deadline. It is called again after that time.
 	Overtime func(ctx context.Context, age, deadline time.Duration) time.Duration
 }
 
 type adviceKey struct{}
 
-// WithAdvice returns a context in which a start follows the advice.
+// WithAdvice returns a context that passes the Advice to Start.
 func WithAdvice(ctx context.Context, a Advice) context.Context {
 	return context.WithValue(ctx, adviceKey{}, a)
 }

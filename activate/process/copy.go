@@ -21,9 +21,9 @@ import (
 	"github.com/isonomia-mesh/isonomia/internal/filecopy"
 )
 
-// Files are copied by a helper: this program, which takes the service's root directory and user before it touches one. So the
-// kernel grants it what it grants the service, and nothing of an image is executed. It stays outside the service's control group,
-// whose memory may not suffice for it.
+// "isonomia cp" copies files with a helper process: this binary, which switches to the service's root directory and user first. So the kernel checks
+// the service's own permissions, and no program of an image is executed. The helper stays outside the service's cgroup, whose memory limit may be too
+// small for it.
 
 // copyArgument makes this program the helper. runner.Work would need argv[0], which nsenter cannot set.
 const copyArgument = "isonomia-copy-files"
@@ -52,8 +52,8 @@ type copyJob struct {
 	contained bool // User has the ids of a container
 }
 
-// Copy packs files to Stdout, or unpacks them from Stdin, as a command of Run would see them; with pid 0, one of RunFor.
-// Stderr gets a line for each warning, and a last one for the failure if the exit code is not 0.
+// Copy packs files to Stdout, or unpacks them from Stdin, with the same view of the files as a command of Run (or of RunFor, if pid is 0). Stderr
+// gets a line for each warning, and a last one for the failure if the exit code is not 0.
 func (b Beside) Copy(ctx context.Context, pid int, shell runner.Command, c Copy) (code int, err error) {
 	job, err := b.copyJob(pid, shell, c)
 	if err != nil {
@@ -126,7 +126,7 @@ func hasAgentsMounts(pid int) bool {
 	return err == nil && len(ours) > 0 && bytes.Equal(theirs, ours)
 }
 
-// Every program that can be an agent can be the helper, even a test.
+// Any binary that imports this package, including a test binary, can act as the copy helper.
 func init() {
 	if len(os.Args) != 3 || os.Args[1] != copyArgument {
 		return

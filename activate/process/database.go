@@ -52,7 +52,7 @@ func recogniseDatabaseServer(in activate.Instance) (database.Server, bool) {
 	return database.Recognise(p)
 }
 
-// VolumeFiles returns the files that an instance would find in its volumes on this node.
+// VolumeFiles returns a function that reads the files which an instance would find in its volumes on this node.
 func VolumeFiles(in activate.Instance) database.Files {
 	c, _ := readImage(in.Package) // the error is ignored, as in DatabaseOf
 	all := volumesOf(in, c)
@@ -65,7 +65,7 @@ func VolumeFiles(in activate.Instance) database.Files {
 		if i < 0 {
 			return ""
 		}
-		if note, _ := all[i].stored.Note(); note != nil && len(note.Starts) > 0 { // the start sets these files aside
+		if note, _ := all[i].stored.Note(); note != nil && len(note.Starts) > 0 { // these files are from an interrupted first start, and the next start moves them aside
 			return ""
 		}
 		return readFileHead(all[i].stored.Dir(), path.Join(all[i].Subpath, below))

@@ -50,7 +50,7 @@ func CutOff(in activate.Instance) (dirs []string) {
 	return dirs
 }
 
-// eachNewVolume visits the volumes to which an instance may write, and on which no program has been ready.
+// eachNewVolume calls visit for each writable volume of the instance on which no program has become ready yet.
 func eachNewVolume(in activate.Instance, visit func(firststart.Volume, firststart.Note) error) error {
 	if !in.Spec.Launch.Image {
 		return nil

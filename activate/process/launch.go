@@ -6,7 +6,7 @@ import (
 	"github.com/isonomia-mesh/isonomia/activate"
 )
 
-// Launch ends all attempts of the instance, and starts this one. It does not wait until that is ready: the caller watches it.
+// Launch stops all earlier attempts of the instance, and starts this one. It does not wait until the process is ready; the caller watches it.
 func (m *Module) Launch(ctx context.Context, in activate.Instance) error {
 	attempts, err := m.attempts(ctx, in)
 	if err == nil {

@@ -18,7 +18,7 @@ import (
 // A container's writable layer may outlast its starts, and is then full of links that the container has chosen. So the agent
 // never opens a path in it. activate/internal/oci/DESIGN.md describes the layers.
 
-// layerUserFile, in LayerDir, has the id of the instance that used the layer last.
+// layerUserFile is a file in LayerDir with the id of the instance that last used the writable layer.
 const layerUserFile = "instance"
 
 // generatedFilesLayerDir returns the directory for the files that cover those of the image. It is made anew for each start. For a container

@@ -32,10 +32,10 @@ type OneOff struct {
 	Entrypoint []string // the image's entry point, unless the model disables it
 }
 
-// StartID returns the keeper's id for an instance.
+// StartID returns the id under which the keeper (process supervisor) knows a one-off instance.
 func (o OneOffs) StartID(in activate.Instance) string { return o.programs.keeperID(in.ID, in.Attempt) }
 
-// Start starts an instance with an id of its own. Call Stop also after an error.
+// Start starts a one-off instance, which must have a unique id. Call Stop afterwards, even after an error.
 func (o OneOffs) Start(ctx context.Context, in activate.Instance) (out OneOff, err error) {
 	if in, err = o.programs.onItsPorts(ctx, in); err != nil {
 		return out, err

@@ -19,7 +19,7 @@ import (
 // Image is the container image of a database server. Another module runs the programs in it.
 type Image struct {
 	database.Server
-	in    activate.Instance // with the image's defaults
+	in    activate.Instance // the instance, with the image's defaults filled in
 	files *rootfs.FS
 }
 
@@ -59,8 +59,8 @@ func (m *Image) HasDir(name string) bool {
 // toolsDir is covered by a file system in memory, which only the tool's thread sees. So a tool leaves nothing behind.
 const toolsDir = "/etc"
 
-// Enter returns a runner.Command's Enter for a program of the image. It sees the service's mounts and binds, and no other
-// files of the machine. A bind whose source is missing is left out.
+// Enter returns a runner.Command.Enter function that runs a program of the image. The program sees the service's mounts and the given binds, and no
+// other files of the machine. A bind whose source is missing is left out.
 func (m *Image) Enter(binds ...confine.Bind) func() error {
 	return func() error {
 		id, err := identify(m.in)

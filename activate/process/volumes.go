@@ -38,7 +38,7 @@ func volumesOf(in activate.Instance, c image.Config) (all []volume) {
 	return all
 }
 
-// dir returns the directory to mount. A shared volume that is stopped has none.
+// dir returns the directory to mount. For a shared volume, that directory does not exist while the volume is stopped.
 func (v volume) dir() string {
 	if v.Shared != "" {
 		return statedir.Place(v.stored.In).Live()
@@ -149,7 +149,7 @@ func chownSharedVolume(in activate.Instance, c image.Config, files *rootfs.FS, v
 	if awaitsWriter := note != nil || top != nil && top.UID == volumes.Unowned; err == nil && (!v.ReadOnly || !awaitsWriter) {
 		err = statedir.Reown(v.dir(), func(o statedir.Owner) statedir.Owner {
 			if !isContainer(in) && user.UID != 0 && !isContainerID(o.UID) {
-				o = statedir.Owner{} // such a program sees only one owner
+				o = statedir.Owner{} // a non-root process outside a container can see only one owner
 			}
 			return statedir.Owner{UID: idForContainer(o.UID, int(heir.UID)), GID: idForContainer(o.GID, int(heir.GID))}
 		})

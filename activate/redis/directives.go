@@ -21,12 +21,12 @@ const (
 	maxTotalConfigBytes = 4 << 20 // total size of all configuration files
 )
 
-// directive is a line of a configuration.
+// directive is one line of a Redis configuration file.
 type directive struct {
 	name string // in lower case
 	args []string
-	text string // as written, with its line end
-	file string // relative if it is in the package
+	text string // the line as written, with its line ending
+	file string // path of the file; relative if the file is in the package
 	line int
 }
 

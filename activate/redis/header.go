@@ -80,7 +80,7 @@ func (h *rdbHeader) set(name, value string) {
 
 type rdbReader struct {
 	in     *bufio.Reader
-	failed bool // the input has ended, or has an encoding that is not known here
+	failed bool // true once the input has ended, or has an unknown encoding
 }
 
 func (r *rdbReader) readBytes(n uint32) []byte {

@@ -43,7 +43,7 @@ func version(ctx context.Context, settings map[string]string, user *runner.User)
 	switch number = types.FindVersion(number); name {
 	case "Redis server":
 		return types.ProductRedis + " " + number, nil
-	case "Valkey server", "Server": // Valkey 7 has no name
+	case "Valkey server", "Server": // Valkey 7 prints only "Server"
 		return types.ProductValkey + " " + number, nil
 	}
 	return "", err

@@ -42,7 +42,7 @@ func Enclose(ctx context.Context, system string) (Enclosure, error) {
 	return e, nil
 }
 
-// Start calls start, which forks with sys, so that the process begins in the enclosure. The caller runs on an ownthread.
+// Start calls start, which must fork with sys, so that the new process begins in the enclosure. The caller must run inside ownthread.Run.
 func (e Enclosure) Start(sys *syscall.SysProcAttr, start func() error) error {
 	return e.chore.Start(sys, func() error {
 		e.group.Receive(sys)

@@ -43,7 +43,7 @@ func OwnProcesses() (pid int, end func(), err error) {
 	}
 	end = func() {
 		_ = first.Process.Kill()
-		_ = first.Wait() // it was killed
+		_ = first.Wait() // the error only says that the process was killed
 	}
 	if _, err := ready.Read(make([]byte, 1)); err != nil {
 		end()
@@ -64,7 +64,7 @@ func runInit([]string) error {
 		return fmt.Errorf("isolate the command's mounts: %w", err)
 	}
 	err := unix.Mount("proc", "/proc", "proc", unix.MS_NOSUID|unix.MS_NODEV|unix.MS_NOEXEC, "")
-	if err != nil && !errors.Is(err, unix.EPERM) { // some containers forbid it, for services too
+	if err != nil && !errors.Is(err, unix.EPERM) { // some containers forbid mounting /proc, and services there lack it too
 		return fmt.Errorf("mount /proc: %w", err)
 	}
 	if _, err := os.Stdout.WriteString("\n"); err != nil {

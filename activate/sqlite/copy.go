@@ -19,16 +19,16 @@ import (
 
 const (
 	groupLockTimeout  = 10 * time.Second // for finding a moment at which none of the databases is being written
-	singleLockTimeout = 30 * time.Second // for one database's writer to end
+	singleLockTimeout = 30 * time.Second // how long to wait for one database's writer to finish
 	lockRetryInterval = time.Millisecond
-	maxOpenDatabases  = 256 // databases that are open at once
+	maxOpenDatabases  = 256
 )
 
 // copyResult is the result of copyAll.
 type copyResult struct {
 	Facts   map[string]string // facts about the first (main) database
 	Damaged map[int]bool      // the other databases that are damaged, by index
-	Busy    string            // if set, why there is no copy
+	Busy    string            // if set, the databases were locked, and no copy was made
 }
 
 // sourceDatabase is a database to copy.
@@ -38,7 +38,7 @@ type sourceDatabase struct {
 	reader   *database
 	gate     *database // holds the write lock while the readers begin
 	wal      bool
-	size     string // as the reader sees it
+	size     string // the database's size as the read transaction sees it
 	damaged  bool
 }
 
@@ -220,7 +220,7 @@ func (s *sourceDatabase) copy(ctx context.Context) (err error) {
 func (s *sourceDatabase) close() {
 	for _, db := range []*database{s.gate, s.reader} {
 		if db != nil {
-			_ = db.close() // nothing was written
+			_ = db.close() // the error is irrelevant, because nothing was written
 		}
 	}
 	s.gate, s.reader = nil, nil

@@ -12,8 +12,8 @@ type Observed struct {
 	Version, Platform string
 	Time              time.Time
 
-	Node    *Node  // nil with a login
-	Login   *Login // nil on a node
+	Node    *Node  // nil if doctor runs with a login instead of on a node
+	Login   *Login // nil if doctor runs on a node
 	Cluster Cluster
 	Peers   []Peer
 }
@@ -33,7 +33,7 @@ type Node struct {
 	PortErr        error
 	PortTried      bool
 	Firewall       string // the program that manages the firewall, or "" if none is known
-	ActiveFirewall string // the one that drops incoming connections by default; "" if none is seen
+	ActiveFirewall string // the firewall that drops incoming connections by default, or "" if none is found
 	Unit           bool   // systemd has a unit for the agent
 
 	Agent  Process
@@ -72,7 +72,7 @@ type Keeper struct {
 	Err  error
 }
 
-// Machine is what the kernel lets this user do.
+// Machine records which kernel features the current user can use.
 type Machine struct {
 	Kernel             string
 	Root               bool
@@ -82,7 +82,7 @@ type Machine struct {
 	ClockSynchronised  bool
 	ClockErr           error
 	UnlimitedResources []string
-	Containers         *Containers // nil: not tried
+	Containers         *Containers // nil if containers were not tested
 }
 
 // Containers is the result of running a test container.
@@ -103,7 +103,7 @@ type Disk struct {
 	Size, Free, Reserve               int64
 	Inodes, InodesFree, InodesReserve uint64
 	WriteErr, ExecErr, ExchangeErr    error
-	Sync                              time.Duration // median
+	Sync                              time.Duration // median duration of an fsync
 	Closed                            []string      // directories on the way that other users cannot enter
 }
 
@@ -115,7 +115,7 @@ type Login struct {
 
 // Cluster is what the API answered.
 type Cluster struct {
-	Err      error // no answer at all
+	Err      error // set if the node did not answer at all
 	Version  api.Version
 	QueryErr error // the error of querying Members and Overview
 	Members  []api.Member

@@ -21,11 +21,11 @@ const (
 type Finding struct {
 	Code    Code   `json:"code"`
 	Status  Status `json:"status"`
-	Peer    string `json:"peer,omitempty"`    // its name, or its address
+	Peer    string `json:"peer,omitempty"`    // the peer's name, or its address
 	Problem string `json:"problem,omitempty"` // with CodeCluster: the code of an api.Problem
 	Message string `json:"message"`
 	Effect  string `json:"effect,omitempty"` // what will not work
-	Remedy  string `json:"remedy,omitempty"` // one line for a shell
+	Remedy  string `json:"remedy,omitempty"` // a shell command that fixes or diagnoses the problem
 }
 
 // Report is the output of isonomia doctor --json.

@@ -19,7 +19,7 @@ import (
 // File is the name of the file, at the top of a package's directory.
 const File = ".isonomiaignore"
 
-const maxFileBytes = 64 << 10
+const maxFile = 64 << 10
 
 // Rules are the patterns of one file. The last one that matches a path decides.
 type Rules []rule
@@ -37,7 +37,7 @@ func Load(dir string) (Rules, error) {
 	if _, err := os.Lstat(file); errors.Is(err, fs.ErrNotExist) { // Lstat, so that a broken symlink is an error and does not upload everything
 		return nil, nil
 	}
-	text, err := textfile.ReadFile(file, maxFileBytes)
+	text, err := textfile.ReadFile(file, maxFile)
 	if err != nil {
 		return nil, err
 	}

@@ -11,6 +11,6 @@ import (
 func SkipLongByDefault() {
 	isChoice := func(arg string) bool { return strings.HasPrefix(arg, "-test.run") }
 	if !slices.ContainsFunc(os.Args, isChoice) {
-		_ = flag.Set("test.skip", "_Long$") // package testing has declared it
+		_ = flag.Set("test.skip", "_Long$") // cannot fail, because package testing declares the flag
 	}
 }

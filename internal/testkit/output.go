@@ -5,14 +5,14 @@ import (
 	"strings"
 )
 
-// varying matches what differs between two runs of a command: hashes, and numbers with their units.
-var varying = regexp.MustCompile(`\b[0-9a-f]{12}\b|\d+( ?[kMG]?B\b|ms\b|[smhd]\b)?([.:]\d+( ?[kMG]?B\b|m?s\b)?)*`)
+// varyingOutputPattern matches what differs between two runs of a command: hashes, and numbers with their units.
+var varyingOutputPattern = regexp.MustCompile(`\b[0-9a-f]{12}\b|\d+( ?[kMG]?B\b|ms\b|[smhd]\b)?([.:]\d+( ?[kMG]?B\b|m?s\b)?)*`)
 
 // MissingOutput returns the first line of a manual's example that a command has not printed, or "" if it has printed all
 // of them in that order. Spacing, numbers and hashes may differ, and "..." at the end of a line stands for any text.
 func MissingOutput(example, printed string) string {
 	normal := func(line string) string {
-		return strings.Join(strings.Fields(varying.ReplaceAllString(line, "0")), " ")
+		return strings.Join(strings.Fields(varyingOutputPattern.ReplaceAllString(line, "0")), " ")
 	}
 	rest := strings.FieldsFunc(printed, func(r rune) bool { return r == '\n' || r == '\r' })
 	for line := range strings.Lines(example) {

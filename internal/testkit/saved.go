@@ -6,7 +6,7 @@ import (
 	"unicode/utf16"
 )
 
-// AsSaved returns a text with LF line ends in the other forms in which editors and shells save it, by name.
+// AsSaved returns a text in each encoding and line-end style that editors and shells may save it in, keyed by the style's name.
 func AsSaved(text string) map[string][]byte {
 	const mark = "\ufeff"
 	crlf := strings.ReplaceAll(text, "\n", "\r\n")

@@ -22,20 +22,20 @@ import (
 )
 
 const (
-	accessLogTimeout   = 10 * time.Second      // a search may read a node's whole log
+	accessLogTimeout   = 10 * time.Second      // long, because a search may read a node's whole log
 	accessLogBytes     = 32 << 20              // limit for the entries in one response
 	accessPageBytes    = peer.MaxBody - 64<<10 // limit for the entries from one node
 	cursorStartTimeKey = "_"                   // key of the first request's time in a cursor; no node can have this name
 )
 
-// accessQuery is what every node is asked.
+// accessQuery is the access log query that is sent to every node.
 type accessQuery struct {
 	accesslog.Query
 	// Cursors has each node's position by its name, and under cursorStartTimeKey the time of the first request.
 	Cursors url.Values
 }
 
-// accessPage is one node's answer.
+// accessPage is one node's answer to an accessQuery.
 type accessPage struct {
 	Entries    []accesslog.Entry
 	End        accesslog.Cursor
@@ -127,7 +127,7 @@ func accessEntry(s *state.State, node string, e accesslog.Entry) api.AccessEntry
 func (n *Server) localAccessLog(_ context.Context, q accessQuery) (accessPage, error) {
 	if position, err := strconv.ParseUint(q.Cursors.Get(n.cfg.Name), 10, 63); err == nil {
 		q.After = accesslog.Cursor(position)
-	} else if began, err := strconv.ParseInt(q.Cursors.Get(cursorStartTimeKey), 10, 64); err == nil { // this node has not answered before
+	} else if began, err := strconv.ParseInt(q.Cursors.Get(cursorStartTimeKey), 10, 64); err == nil { // the node has no cursor yet, because it has not answered before
 		q.Since = time.UnixMilli(began)
 	}
 	q.Limit = max(q.Limit, 1) // 0 would mean all

@@ -25,7 +25,7 @@ func (n *Server) newBackups() *backup.Manager {
 	return backup.New(backup.Config{Replica: n.cfg.Replica, Keys: n.cfg.Upkeep, Store: n.cfg.Store, RoundTrips: n.roundTrips, NotSharing: n.managersWithoutRemoteDir,
 		Emit: n.cfg.Emit, Log: n.cfg.Log,
 		Sources: func(nodes []string) []snapshotstore.Source {
-			n.cfg.States.UseKey(n.fsm.State()) // the store verifies what they send
+			n.cfg.States.UseKey(n.fsm.State()) // the store needs the key to verify what those nodes send
 			return n.cfg.Content.Sources(nodes)
 		}})
 }

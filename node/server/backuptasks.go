@@ -44,7 +44,7 @@ func (n *Server) postBackupTask(kind state.RemoteTask) http.HandlerFunc {
 		if err != nil {
 			return nil, err
 		}
-		lasting, cancel := context.WithCancel(context.WithoutCancel(r.Context())) // the client may go away
+		lasting, cancel := context.WithCancel(context.WithoutCancel(r.Context())) // the task continues if the client disconnects
 		defer cancel()
 		go func() {
 			wait.Until(lasting, time.Time{}, n.stopping)
@@ -74,7 +74,7 @@ func taskOf(kind state.RemoteTask, req api.BackupRequest) state.RemoteTask {
 	return kind
 }
 
-// remotesFor returns the names of the remotes that a request means; at least one.
+// remotesFor returns the names of the backup remotes that a request applies to. Without an error there is at least one.
 func remotesFor(s *state.State, task state.RemoteTask, req api.BackupRequest) (names []string, err error) {
 	if req.System != "" && !s.Systems.Has(req.System) {
 		return nil, &api.Error{Code: api.CodeNotFound, Message: fmt.Sprintf("there is no system %.80q", req.System), Hint: "See isonomia status --all."}

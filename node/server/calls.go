@@ -121,7 +121,7 @@ var (
 	callAudit         = linesCall{Pattern: "GET /v1/audit", From: rpc.AsRoute, Idempotent: true}
 )
 
-// linesCall is answered with one JSON value per line.
+// linesCall is a call between nodes whose response has one JSON value per line.
 type linesCall = rpc.Call[rpc.None, rpc.Stream]
 
 func newCluster(cfg Config, known *localKnowledge) rpc.Cluster {

@@ -15,7 +15,7 @@ import (
 )
 
 const (
-	minChangeEventInterval = 200 * time.Millisecond // a burst of changes becomes one line
+	minChangeEventInterval = 200 * time.Millisecond // so that a burst of changes becomes one line
 
 	// Health is not in State, so the nodes are polled; those of a large cluster less often.
 	leastPollInterval = 500 * time.Millisecond
@@ -62,7 +62,7 @@ func (n *Server) changeEvent() api.ChangeEvent {
 // watchHealth signals changes outside State that the caller may see, from its return until ctx ends.
 func (n *Server) watchHealth(ctx context.Context) <-chan struct{} {
 	look := func() (sum uint64, next time.Time) {
-		digests, next := n.pollHealth(context.WithoutCancel(ctx)) // other listeners share the result
+		digests, next := n.pollHealth(context.WithoutCancel(ctx)) // not cancellable, because other clients share the result
 		for system, digest := range digests {
 			if access.MaySee(ctx, n.known.State(), system) {
 				sum += digest

@@ -34,7 +34,7 @@ func (n *Server) cluster() api.Cluster {
 func (n *Server) configure(ctx context.Context, to api.Settings) (api.Cluster, error) {
 	timing := state.Timing(to.Timing)
 	s := n.fsm.State()
-	if timing != "" && to.Generations == s.Cluster.KeptGenerations() { // a client may send back what it has read
+	if timing != "" && to.Generations == s.Cluster.KeptGenerations() { // a client may send back the unchanged value that it has read
 		to.Generations = 0
 	}
 	switch {
@@ -52,7 +52,7 @@ func (n *Server) configure(ctx context.Context, to api.Settings) (api.Cluster, e
 	return n.cluster(), nil
 }
 
-// handleReach probes a node on behalf of the leader, which does not hear it.
+// handleReach probes a node on behalf of the leader, which cannot reach that node itself.
 func (n *Server) handleReach(ctx context.Context, id rpc.Text) (rpc.None, error) {
 	const longest = 15 * time.Second // the leader normally cancels sooner
 	ctx, cancel := context.WithTimeout(ctx, longest)

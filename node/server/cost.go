@@ -94,7 +94,7 @@ type cachedCost struct {
 
 type costInputs struct {
 	system state.System
-	index  uint64 // 0 during a deployment, which changes State all the time
+	index  uint64 // State's log index; 0 during a deployment, which changes State all the time
 	voters string
 }
 

@@ -11,7 +11,7 @@ import (
 	"github.com/isonomia-mesh/isonomia/node/api"
 )
 
-// afterParam asks a node to begin a followed stream after a time of its clock. Earlier releases begin at once.
+// afterParam is the query parameter that starts a followed stream after a time on the node's own clock. Earlier releases ignore it.
 const afterParam = "after"
 
 // streamCursors has the time of the newest line from each node. A followed stream goes on from there, so that it misses nothing

@@ -16,7 +16,7 @@ import (
 )
 
 const (
-	forwardWaitTimeout   = time.Minute // for a service that moves or fails over
+	forwardWaitTimeout   = time.Minute // how long to wait for a service that moves or fails over
 	forwardRetryInterval = 250 * time.Millisecond
 	forwardDialTimeout   = 5 * time.Second
 )

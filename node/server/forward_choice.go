@@ -12,7 +12,7 @@ import (
 	"strings"
 )
 
-// forwardCandidates returns the instances that a request may mean, the best first. There is at least one.
+// forwardCandidates returns the instances that could serve a port-forward request, the best first. Without an error there is at least one.
 func forwardCandidates(s *state.State, here string, req api.ForwardRequest) (all []state.Instance, err error) {
 	system := systemOf(req.System)
 	if _, err := deployed(s, system, []string{req.Service}, ""); err != nil {
@@ -34,7 +34,7 @@ func forwardCandidates(s *state.State, here string, req api.ForwardRequest) (all
 	return all, nil
 }
 
-// mayServe is false once an instance's node is down, or another node has its data. Open connections are then reset.
+// mayServe is false once an instance's node is down, or another node owns its data. Open forwarded connections are then reset.
 func mayServe(s *state.State, r state.Instance) bool {
 	holder := s.Custody.At(r.DataKey()).Node
 	return s.IsMember(r.Node) && !s.Nodes.At(r.Node).Down && (!r.Managed || holder == "" || holder == r.Node)

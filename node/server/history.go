@@ -13,7 +13,7 @@ import (
 
 const (
 	maxListedChanges       = 20   // changes shown per generation when all generations are listed
-	defaultTimelineEntries = 1000 // entries, unless the request says otherwise
+	defaultTimelineEntries = 1000 // entries returned unless the request sets tail
 )
 
 func (n *Server) getHistory(r *http.Request) (any, error) {

@@ -51,7 +51,7 @@ func (n *Server) listImages(ctx context.Context, s *state.State, system string) 
 			continue
 		}
 		row := api.ServiceImage{ImageVersion: api.ImageVersion(images[key]), Service: service, Platform: platform, Package: in.Packages[key]}
-		if row.Digest == "" { // an earlier release has deployed it
+		if row.Digest == "" { // earlier releases did not record the digest
 			c, _ := n.fetchImageConfig(ctx, row.Package)
 			row.Digest = c.Digest
 		}

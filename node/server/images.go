@@ -22,7 +22,7 @@ import (
 // imageLayersStateVersion is the State version from which all members can run images with layers.
 const imageLayersStateVersion = 9
 
-// postImage answers what a client need not get from a registry.
+// postImage tells a client which parts of an image the cluster already has, so that it need not download them from the registry.
 func (n *Server) postImage(r *http.Request) (any, error) {
 	req, err := decode[api.ImageRequest](r)
 	if err != nil {
@@ -168,7 +168,7 @@ func (n *Server) isImage(ctx context.Context, p config.Package, pkg string, req 
 	if digest == "" {
 		return p.Registry && p.Location == req.Reference
 	}
-	c, _ := n.cfg.Content.ImageConfig(ctx, pkg) // without it, the name decides
+	c, _ := n.cfg.Content.ImageConfig(ctx, pkg) // without the image's configuration, the name decides
 	return c.Digest == digest || p.Registry && strings.HasSuffix(p.Location, "@"+digest)
 }
 

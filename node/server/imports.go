@@ -29,8 +29,8 @@ import (
 // An import makes a snapshot for a volume that need not be deployed. A deploy then names it in PlanRequest.Imports.
 
 const (
-	importWindow   = 8 << 20 // of zstd, in bytes
-	memoryPerEntry = 1 << 10 // an import holds all names in memory
+	importWindow   = 8 << 20 // the maximum zstd window, in bytes
+	memoryPerEntry = 1 << 10 // estimated bytes of memory per file, because an import keeps all names in memory
 	maxImportBytes = 1 << 50 // bytes, with the holes of sparse files
 )
 

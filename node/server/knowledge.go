@@ -16,7 +16,7 @@ import (
 type localKnowledge struct {
 	fsm     *raftfsm.Node
 	journal journal.File
-	recall  func() *state.State // nil: only raft's State is used
+	recall  func() *state.State // if nil, only raft's State is used
 }
 
 // State returns the newest committed State that this node has.

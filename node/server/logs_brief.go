@@ -17,7 +17,7 @@ import (
 // lifecycleLine is "started MODULE:ID as pid N" or "ended MODULE:ID: EXIT".
 type lifecycleLine struct {
 	module string
-	exit   string // how the program ended; "" for a start
+	exit   string // how the program exited; empty in a line about a start
 }
 
 func parseLifecycleLine(line logs.Line) (_ lifecycleLine, ok bool) {
@@ -35,7 +35,7 @@ func parseLifecycleLine(line logs.Line) (_ lifecycleLine, ok bool) {
 
 // logStyle says how the keeper's lines in the log of one service are shown.
 type logStyle struct {
-	brief       bool // as in api.LogQuery
+	brief       bool // see api.LogQuery
 	isScheduled bool // the service is a job with a schedule, which the keeper runs like a server
 	isContainer bool
 }

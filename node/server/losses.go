@@ -69,7 +69,7 @@ func (n *Server) dismissLosses(ctx context.Context, req api.SalvageRequest, loss
 
 func (n *Server) salvageFiles(ctx context.Context, s *state.State, req api.SalvageRequest) (api.Salvage, error) {
 	r, err := custodian(s, req.System, req.Service)
-	if api.CodeOf(err) == api.CodeNotFound && len(req.Paths) == 0 { // it is undeployed, or has another name
+	if api.CodeOf(err) == api.CodeNotFound && len(req.Paths) == 0 { // the service is undeployed or renamed
 		return api.Salvage{Whole: true}, nil
 	}
 	if err != nil {

@@ -55,7 +55,7 @@ func (n *Server) askMetrics(ctx context.Context, id string, cluster bool) (metri
 	return metrics.Decode(b)
 }
 
-// handleMetrics is the other side of askMetrics.
+// handleMetrics serves the call that askMetrics makes to another node.
 func (n *Server) handleMetrics(ctx context.Context, cluster bool) ([]byte, error) {
 	families, err := n.ownMetrics(ctx, cluster)
 	if err != nil {
@@ -64,7 +64,7 @@ func (n *Server) handleMetrics(ctx context.Context, cluster bool) ([]byte, error
 	return families.Encode()
 }
 
-// ownMetrics includes those of the cluster if they are asked for, or if this node is their reporter.
+// ownMetrics returns this node's metrics. It adds the cluster's metrics if they are requested, or if this node is the one that reports them.
 func (n *Server) ownMetrics(ctx context.Context, cluster bool) (metrics.Families, error) {
 	s := n.known.State()
 	alive := func(id string) bool { return id == n.id.ID || n.cfg.Mesh.Status(id) == mesh.StatusAlive }
@@ -74,7 +74,7 @@ func (n *Server) ownMetrics(ctx context.Context, cluster bool) (metrics.Families
 	if n.cfg.Network != nil {
 		brief, cancel := context.WithTimeout(ctx, scrapeTimeout/4)
 		defer cancel()
-		node.Proxy, _ = n.cfg.Network.Stats(brief) // without an answer its series are absent
+		node.Proxy, _ = n.cfg.Network.Stats(brief) // if the proxy does not answer, its metrics are omitted
 	}
 	for _, id := range presentNodes(s) {
 		if id != n.id.ID {

@@ -16,7 +16,7 @@ const alwaysAllowedModelMemory = 64 << 20
 // gigabytes to parse, and many nodes have less.
 func checkModelFitsMemory(files map[string][]byte, available func() int64) error {
 	if modelSize(files) > config.MaxSourceBytes {
-		return nil // the parser refuses it unread
+		return nil // the parser refuses an oversized model without reading it
 	}
 	var need int64
 	for _, text := range files {

@@ -11,11 +11,11 @@ import (
 	"github.com/isonomia-mesh/isonomia/node/api"
 )
 
-// checkNewUses refuses a change in which a system starts to use what belongs to others, unless the caller may use that. It warns
-// of what the system will share.
+// checkNewUses refuses a change in which a system starts to use resources of other systems or of the machine, unless the caller has the right. It
+// warns about what the system will share.
 func (n *deploys) checkNewUses(ctx context.Context, s *state.State, u *change) error {
 	model := u.model
-	if model == nil { // a rollback
+	if model == nil { // a rollback has no parsed model yet
 		target, _ := s.Intent(u.plan.System, u.draft.Target)
 		stored, diags := plan.StoredModel(ParseModel, s, target)
 		if diags.HasErrors() {

@@ -23,7 +23,7 @@ func (n *Server) planOneOff(_ context.Context, req api.OneOffRequest) (api.OneOf
 	return api.OneOffPlan{Node: s.NodeName(inst.Node)}, err
 }
 
-// postOneOff opens a session in a fresh instance. A database has no second instance: there it is exec.
+// postOneOff serves "isonomia run" in a fresh instance of a service. A database cannot have a second instance, so there it acts like exec.
 func (n *Server) postOneOff(w http.ResponseWriter, r *http.Request, req api.OneOffRequest, body []byte) error {
 	inst, err := oneOffTemplateInstance(n.known.State(), n.id.ID, req.ExecRequest)
 	switch {
@@ -80,7 +80,7 @@ func oneOffTemplateInstance(s *state.State, here string, req api.ExecRequest) (s
 		return inst, err
 	}
 	all := slices.Clone(s.ServiceInstances(systemOf(req.System), req.Service))
-	if slices.ContainsFunc(all, func(r state.Instance) bool { return r.Obsolete && r.Phase.Alive() }) { // it still has the files
+	if slices.ContainsFunc(all, func(r state.Instance) bool { return r.Obsolete && r.Phase.Alive() }) { // an obsolete instance that still runs is using the files
 		return inst, err
 	}
 	slices.SortStableFunc(all, func(a, b state.Instance) int { return preference(a, here) - preference(b, here) })

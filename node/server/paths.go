@@ -24,7 +24,7 @@ func (n *deploys) checkPaths(ctx context.Context, s *state.State, req api.PlanRe
 	facts := n.askPaths(ctx, s, p.Paths)
 	for _, use := range p.Paths {
 		spec := use.Instance.Spec
-		image, _ := n.content.ImageConfig(ctx, spec.Package) // without it, its user is not judged
+		image, _ := n.content.ImageConfig(ctx, spec.Package) // without the image's configuration, its user is not checked
 		switch problem := p.JudgePath(s, use, facts[use.From], cmp.Or(spec.Launch.Container.User, image.RunAs)); {
 		case problem.Fatal:
 			return &api.Error{Code: api.CodeConflict, Message: problem.Text, Hint: problem.Hint}
@@ -109,7 +109,7 @@ func (n *deploys) withCreatable(path string, f plan.PathFacts) plan.PathFacts {
 	return f
 }
 
-// inspectPath follows the same links as a mount.
+// inspectPath returns the owner and mode of a host path. It follows the same symlinks as a mount would.
 func inspectPath(path string) (plan.PathFacts, error) {
 	fd, err := hostpath.Open(path)
 	switch {

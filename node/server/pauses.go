@@ -30,7 +30,7 @@ func (n *deploys) confirmPauses(ctx context.Context, s *state.State, p *plan.Pla
 	for _, a := range peer.Each(state.SortedKeys(byNode), func(id string) ([]string, error) {
 		return rpc.On(ctx, callInstancesWithFiles, n.nodes, id, byNode[id], n.instancesWithFiles)
 	}) {
-		for _, key := range byNode[a.Node] { // without an answer, the instance's own start is the best evidence
+		for _, key := range byNode[a.Node] { // without an answer, assume files if the instance itself had to start alone
 			hasFiles[key] = slices.Contains(a.Value, key) || a.Err != nil && s.Instances.At(key).Alone
 		}
 	}

@@ -17,7 +17,7 @@ import (
 // pressureReports keeps each node's last resource pressure report, because an overloaded node may not answer the next request.
 type pressureReports struct {
 	mu sync.Mutex // guards the fields; their maps are replaced, and never changed
-	// Both are by node id.
+	// Both maps are keyed by node id.
 	reports map[string]health.HeardPressure
 	memory  plan.MemoryUse
 }
@@ -48,14 +48,14 @@ func (h *pressureReports) all() map[string]health.HeardPressure {
 	return h.reports
 }
 
-// MemoryUse returns what the nodes have last said of their memory. It asks nobody.
+// MemoryUse returns the memory use that the nodes last reported. It makes no network calls.
 func (n *Server) MemoryUse() plan.MemoryUse {
 	n.pressures.mu.Lock()
 	defer n.pressures.mu.Unlock()
 	return n.pressures.memory
 }
 
-// measureMemory is MemoryUse after all nodes were asked.
+// measureMemory asks all nodes for their memory use, and returns MemoryUse.
 func (n *Server) measureMemory(ctx context.Context, s *state.State) plan.MemoryUse {
 	n.askPressures(ctx, s, presentNodes(s), observePatience)
 	return n.MemoryUse()

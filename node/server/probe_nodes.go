@@ -17,7 +17,7 @@ type composeError struct{ error }
 
 func (e composeError) Unwrap() error { return e.error }
 
-// probeNodes has the nodes bring their facts in State up to date. Those that do not answer keep theirs.
+// probeNodes makes the nodes refresh their attributes in State. Nodes that do not answer keep their old attributes.
 func (n *Server) probeNodes(ctx context.Context, s *state.State) {
 	up := slices.DeleteFunc(nodesByName(s), func(id string) bool { return !s.Nodes.At(id).Takes() })
 	rpc.OnEach(ctx, callRefreshNodeFacts, n.present, up, rpc.None{}, n.refreshNodeFacts)

@@ -30,7 +30,7 @@ func (n *Server) getSystems(r *http.Request) (any, error) {
 		}
 	}
 	out := n.overview(r.Context(), s, systems, stale)
-	out.Systems = slices.DeleteFunc(out.Systems, func(st api.Status) bool { // undeployed
+	out.Systems = slices.DeleteFunc(out.Systems, func(st api.Status) bool { // hide undeployed systems
 		return len(st.Instances) == 0 && !slices.ContainsFunc(st.Problems, func(p api.Problem) bool { return p.System != "" })
 	})
 	return out.Assessed(), nil
@@ -44,7 +44,7 @@ func (n *Server) observe(ctx context.Context, s *state.State, systems []string, 
 		instances = append(instances, s.SystemInstances(system)...)
 		seen.Systems[system] = n.wanted.of(s, system)
 	}
-	only := "" // all systems
+	only := "" // empty means all systems
 	if len(systems) == 1 {
 		only = systems[0]
 	}

@@ -19,7 +19,7 @@ import (
 
 const (
 	cpuProfile          = "cpu"
-	profileExtraTimeout = 30 * time.Second // for a node, beyond the time that it samples
+	profileExtraTimeout = 30 * time.Second // time allowed for a node's answer, in addition to the sampling time
 )
 
 type profileRequest struct {

@@ -82,7 +82,7 @@ func (n *Server) readProject(_ context.Context, req api.ProjectRequest) (api.Dep
 		Labels: view.Labels(s, req.System).Services}, err
 }
 
-// sourceOf returns the source that a deploy request brings, without its project: only the leader can encrypt that.
+// sourceOf returns the source files of a deploy request, without the Compose project, which only the leader can encrypt.
 func sourceOf(s *state.State, system string, req api.PlanRequest) (state.Source, error) {
 	source := state.Source{Files: req.Files}
 	if s.Version < state.ProjectFilesVersion {
@@ -104,7 +104,7 @@ func sourceOf(s *state.State, system string, req api.PlanRequest) (state.Source,
 	return source, nil
 }
 
-// updateProject stores the Compose files of a deploy that changes nothing else. Only the leader can.
+// updateProject stores the Compose files of a deploy that changes nothing else. It works only on the leader.
 func (n *deploys) updateProject(ctx context.Context, s *state.State, req origin, source state.Source) error {
 	if req.Project == nil || source.Format.Language != state.LanguageCompose {
 		return nil

@@ -78,7 +78,7 @@ func switchoverRequest(s *state.State, d reconcile.PromotePlan) api.PlanRequest 
 	return api.PlanRequest{System: d.Instance.System, Kind: kindSwitchover, Services: []string{d.Instance.Service}, Node: s.NodeName(d.Node)}
 }
 
-// planSwitchover composes the newest intent again, with a server on the given node.
+// planSwitchover plans the current deployment again, with a server's primary moved to the requested node.
 func planSwitchover(s *state.State, system string, req api.PlanRequest) (change, error) {
 	r, err := refusalAsAPI(reconcile.ServerOf(s, system, cmp.Or(req.Services...)))
 	if err != nil {

@@ -63,7 +63,7 @@ func (n *Server) warnOfCandidate(ctx context.Context, s *state.State, component 
 	if p.Promotion == nil {
 		return
 	}
-	node, _ := memberNamed(s, p.Promotion.Node) // the plan is of this State
+	node, _ := memberNamed(s, p.Promotion.Node) // cannot fail, because the plan was made from this State
 	replica, _ := s.Replication.At(component).Replica(node.ID)
 	switch trouble := cmp.Or(replica.Problem, node.Sick); {
 	case trouble == "":
@@ -158,7 +158,7 @@ func (n *Server) promote(ctx context.Context, s *state.State, d reconcile.Restor
 	if all := n.fsm.State().Replication.At(cmd.Component); !d.Holder.Down && all.Primary == d.Holder.ID {
 		cmds = []state.Command{state.Depose{Component: cmd.Component, Base: all.Revision}, cmd}
 	}
-	if err := n.proposeTogether(ctx, cmds...); err != nil { // the replicas wait for the same lease, and one may have been first
+	if err := n.proposeTogether(ctx, cmds...); err != nil { // the replicas wait for the same lease to expire, and one may have promoted itself first
 		now, unread := n.cfg.Replica.Read(ctx)
 		if unread != nil {
 			return out, err

@@ -5,7 +5,7 @@ import (
 	"github.com/isonomia-mesh/isonomia/model/state"
 )
 
-// replicaObstacles says why further nodes have no replicas. That takes the model, so it is only for servers that lack nodes.
+// replicaObstacles returns why other nodes cannot hold a replica. That needs the model, so it covers only servers that have too few replicas.
 func replicaObstacles(s *state.State) map[string][]string {
 	found := map[string][]string{}
 	for component, all := range s.Replication.All() {

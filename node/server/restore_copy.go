@@ -19,7 +19,7 @@ import (
 	"github.com/isonomia-mesh/isonomia/node/internal/data/recovery"
 )
 
-// Data from another system, a backup or a point in time first become a snapshot of the service, and that is restored.
+// Data from another system, a backup or a point in time is first turned into a snapshot of the service, which is then restored.
 
 func (n *Server) postCopySnapshot(r *http.Request) (any, error) {
 	req, err := decode[api.CopySnapshotRequest](r)
@@ -51,7 +51,7 @@ func (n *Server) previewCopySnapshot(ctx context.Context, req api.CopySnapshotRe
 	if !to.IsImageServer() {
 		databases, err = rpc.On(ctx, callLoginDatabases, n.nodes, to.Node, to.Key, n.cfg.Agent.DatabasesWithLogins)
 	}
-	if err != nil { // the node is down, or of an earlier release
+	if err != nil { // the node is down, or runs an earlier release
 		p.warnf("if %s has a database, the users and passwords of system %s are copied with the data", to.Service, source)
 	}
 	for _, service := range databases {
@@ -92,7 +92,7 @@ func (n *Server) copySnapshot(r *http.Request, req api.CopySnapshotRequest) (out
 		return n.copySnapshotLocally(r, to, req)
 	}
 	stuck := n.archiveNewest(r, s, to, req)
-	// The leader surely has the keys of remotes, and may know those of both systems.
+	// Run on the leader, which always has the keys of the backup remotes, and may know the keys of both systems.
 	out, err = rpc.On(r.Context(), callCopySnapshot, n.nodes, cmp.Or(n.fsm.Leader(), n.id.ID), req, func(context.Context, api.CopySnapshotRequest) (api.Snapshot, error) {
 		return n.copySnapshotLocally(r, to, req)
 	})

@@ -21,7 +21,7 @@ import (
 // kindRestore is a kind of request only; State records it as a deploy.
 const kindRestore = "restore"
 
-// planRestore composes the newest intent again, with a service on the given node and with the data of a snapshot.
+// planRestore plans the current deployment again, with a service placed on the requested node and restored from a snapshot.
 func planRestore(s *state.State, system string, req api.PlanRequest) (change, error) {
 	if len(req.Services) != 1 {
 		return change{}, &api.Error{Code: api.CodeUsage, Message: "a restore onto a specified node works for only one service at a time"}
@@ -57,7 +57,7 @@ func planRestore(s *state.State, system string, req api.PlanRequest) (change, er
 	return planMove(s, p, why)
 }
 
-// planMove returns the deployment of a plan that names a node.
+// planMove returns the deployment that carries out a restore or switchover onto a specific node.
 func planMove(s *state.State, p reconcile.RestorePlan, why string) (change, error) {
 	system, name, to := p.Instance.System, p.Instance.Service, s.Nodes.At(p.Node)
 	in, _ := s.Intent(system, s.Systems.At(system).Intent)
@@ -73,8 +73,8 @@ func planMove(s *state.State, p reconcile.RestorePlan, why string) (change, erro
 		Origin: in.Origin, Why: why}), checkLoads(s, m.Instances, m.Returns)
 }
 
-// restoreInOrder restores states in place as one deployment. The services that use them stop first, and their
-// clients wait. If one restore fails, all are rolled back.
+// restoreInOrder restores the data of several services in place, as one deployment. The services that use the data stop first, and their clients
+// wait. If one restore fails, all are rolled back.
 func (n *Server) restoreInOrder(ctx context.Context, s *state.State, plans []reconcile.RestorePlan, by string) (api.Restored, error) {
 	began := time.Now().UTC()
 	var sources []state.Snapshot
@@ -172,7 +172,7 @@ func servicesStoppedByRestores(s *state.State, plans []reconcile.RestorePlan) (s
 	return services
 }
 
-// awaitOutcome waits until an intent has ended, and says for how long some of the services were away.
+// awaitOutcome waits until a deployment has ended, and returns for how long some of the services were not active.
 func (n *Server) awaitOutcome(ctx context.Context, services []string, rep api.DeployReply) (in state.Intent, away time.Duration, err error) {
 	if _, err := n.fsm.Wait(ctx, rep.Index); err != nil {
 		return in, 0, err
@@ -202,7 +202,7 @@ func (n *Server) awaitOutcome(ctx context.Context, services []string, rep api.De
 	}
 }
 
-// remarksRequest asks the node of a service for the SetAside and Omitted of a restore.
+// remarksRequest asks a service's node which data its restore has set aside or omitted.
 type remarksRequest struct {
 	System, Service string
 	Age             time.Duration // time since the restore began; relative because clocks differ

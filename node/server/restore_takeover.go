@@ -19,7 +19,7 @@ func (n *Server) takeOver(ctx context.Context, s *state.State, p reconcile.Resto
 	cmd := p.TakeOver(s, lease, req.Generation != 0, time.Now().UTC())
 	if err := n.Propose(ctx, cmd); err == nil {
 		n.cfg.Emit(leader.Event(n.fsm.State(), cmd))
-	} else if !n.wasTakenOverFrom(ctx, p.Instance, p.Source) { // the leader waits for the same lease, and may have been first
+	} else if !n.wasTakenOverFrom(ctx, p.Instance, p.Source) { // the leader waits for the same lease to expire, and may have done the take-over first
 		return out, err
 	}
 	out = api.Restored{Service: p.Instance.Service, Generation: p.Source.Generation, Size: p.Source.Size}

@@ -28,7 +28,7 @@ func (n *deploys) readSQL(ctx context.Context, s *state.State, req api.PlanReque
 	source := state.Source{Files: req.Files}
 	model, diags := plan.NewEdition(s).Parse(ParseModel, source)
 	if diags.HasErrors() {
-		return nil, nil, nil // composing reports them
+		return nil, nil, nil // the errors are reported when the model is composed
 	}
 	if err := n.fetchAll(ctx, req.Packages); err != nil {
 		return nil, nil, err
@@ -53,7 +53,7 @@ func (n *deploys) readSQL(ctx context.Context, s *state.State, req api.PlanReque
 
 // fetchAll makes sure that a plan has its packages.
 func (n *deploys) fetchAll(ctx context.Context, packages map[string]string) error {
-	here := map[string]bool{} // many services may share one
+	here := map[string]bool{} // many services may share one package
 	for _, service := range state.SortedKeys(packages) {
 		if here[packages[service]] {
 			continue

@@ -22,7 +22,7 @@ import (
 // stepRetryDelay is the pause before a step that has waited for the cluster is tried again.
 const stepRetryDelay = time.Second
 
-// precondition reports whether a step may begin, or why it never will.
+// precondition reports whether a step of a sequence may begin, or returns an error if it never can.
 type precondition func(*state.State) (bool, *api.Error)
 
 // stepRoutes has the routes of steps. The function, if any, makes the next step's precondition from the route's answer.
@@ -33,7 +33,7 @@ var stepRoutes = map[api.StepRoute]func(answer []byte) precondition{
 
 func deploySettledPrecondition(answer []byte) precondition {
 	var reply api.DeployReply
-	_ = json.Unmarshal(answer, &reply) // this node has encoded it
+	_ = json.Unmarshal(answer, &reply) // cannot fail, because this node encoded it
 	return func(s *state.State) (bool, *api.Error) {
 		in, known := s.Intent(reply.System, reply.Intent)
 		if in.Outcome != state.Settled && (in.Outcome.Final() || !known && s.Systems.At(reply.System).Intent >= reply.Intent) {
@@ -45,7 +45,7 @@ func deploySettledPrecondition(answer []byte) precondition {
 
 func nodeDrainedPrecondition(answer []byte) precondition {
 	var drained api.Node
-	_ = json.Unmarshal(answer, &drained) // this node has encoded it
+	_ = json.Unmarshal(answer, &drained) // cannot fail, because this node encoded it
 	return func(s *state.State) (bool, *api.Error) {
 		node := s.Nodes.At(drained.ID)
 		if node.Removed || !node.Draining && !node.Left {

@@ -46,7 +46,7 @@ func (n *deploys) proposedPackages(system string) (trees []string) {
 	return trees
 }
 
-// handleTransfers is the other side of getTransfers.
+// handleTransfers serves the call that getTransfers makes to other nodes.
 func (n *Server) handleTransfers(ctx context.Context, _ rpc.None) ([]api.Transfer, error) {
 	return n.transfersTo(ctx, n.id.ID)
 }

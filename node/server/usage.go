@@ -31,7 +31,7 @@ func (n *Server) newMeter() *usage.Meter {
 			return space.Size, space.Free
 		},
 		Ingress: func(ctx context.Context) accesslog.Stats {
-			stats, _ := proxy.Home(n.cfg.Dir).Stats(ctx) // its next answer has these requests too
+			stats, _ := proxy.Home(n.cfg.Dir).Stats(ctx) // on an error, the proxy's next answer includes these requests
 			return stats.Ingress
 		}})
 }
@@ -142,7 +142,7 @@ func (n *Server) getUsageReport(r *http.Request) (any, error) {
 	if err != nil {
 		return nil, err
 	}
-	only := r.URL.Query().Get("system") // it may have been undeployed since
+	only := r.URL.Query().Get("system") // listed explicitly, because the system may have been undeployed
 	shown := shownSystems(r, s)
 	q.Of = of
 	q.All = only == "" && access.MaySeeAll(r.Context(), s)
@@ -155,11 +155,11 @@ func (n *Server) getUsageReport(r *http.Request) (any, error) {
 }
 
 func (n *Server) ownUsageReport(ctx context.Context, q usage.ReportQuery) (usage.Report, error) {
-	_, _ = n.ownUsage(ctx, struct{}{}) // measures, so that the report reaches up to now
+	_, _ = n.ownUsage(ctx, struct{}{}) // takes a fresh measurement, so that the report extends to now
 	return n.meter.Report(ctx, q)
 }
 
-// parseReportTime cuts the time to what nodes keep.
+// parseReportTime parses a usage report's time range, and limits it to the period for which nodes keep samples.
 func parseReportTime(r *http.Request, now time.Time) (usage.ReportQuery, error) {
 	since, badSince := timeParam(r, "since")
 	until, badUntil := timeParam(r, "until")

@@ -93,7 +93,7 @@ func (n *deploys) recheckVolumes(ctx context.Context, req api.DeployRequest, sch
 	if err == nil && req.Base > s.Systems.At(system).Generation { // it could be the newest by the time that the leader looks
 		return &api.Error{Code: api.CodeStale, Message: fmt.Sprintf("system %q has no generation %d", system, req.Base), Hint: "Plan again."}
 	}
-	if err != nil || s.Systems.At(system).Generation != req.Base { // stale, or stored already: the leader says which
+	if err != nil || s.Systems.At(system).Generation != req.Base { // the plan is stale, or already deployed; the leader reports which
 		return err
 	}
 	u, err := planWithSecrets(s, req, schemas)

@@ -105,7 +105,7 @@ func predictPlan(then *state.State, in state.Intent, quorumLost bool, memory pla
 		return p, invalid(diags, in.Source)
 	}
 	for _, r := range drainedReplicas(then, in.System) {
-		if !r.Stays { // the plan has warned of the others
+		if !r.Stays { // the plan already warns about the other replicas
 			p.Warnings = append(p.Warnings, r.Message)
 		}
 	}

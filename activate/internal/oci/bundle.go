@@ -52,7 +52,7 @@ func BundleOf(pid int) (b Bundle, ok bool) {
 	return b, err == nil
 }
 
-// Remove removes the bundle. The runtime has nothing else to clean up.
+// Remove removes the bundle directory. The OCI runtime keeps no state elsewhere.
 func (b Bundle) Remove() error { return os.RemoveAll(b.path("")) }
 
 // Make writes the bundle, and returns the mount namespace in which the runtime must run. version1 has the start's cgroup v1 directories.

@@ -24,7 +24,7 @@ type Config struct {
 	Argv, Env  []string
 	Dir        string
 	Umask      uint32
-	Score      int // the least oom_score_adj
+	Score      int // the minimum oom_score_adj
 	UIDs, GIDs Mapping
 	Groups     []uint32
 	// User runs the program if the id mappings belong to another container. If it is nil, the mappings' main ids are used.

@@ -26,7 +26,7 @@ type Device struct {
 
 // DeviceRights says which devices a node allows its containers to use.
 type DeviceRights struct {
-	Allowed        []string // all of which a privileged container gets
+	Allowed        []string // paths of the allowed devices; a privileged container gets all of them
 	DisksAndMemory bool
 }
 
@@ -98,7 +98,7 @@ func statDevice(name string) (d Device, isDevice bool) {
 	return d, d.isBlock() || st.Mode&unix.S_IFMT == unix.S_IFCHR
 }
 
-// check refuses a device that was found under the path named.
+// check returns an error if the container may not have device d, which was found under the path named.
 func (r DeviceRights) check(d Device, named string) error {
 	switch {
 	case d.isPseudoTerminal() && strings.HasPrefix(d.At, "/dev/pts/"):
@@ -123,7 +123,7 @@ func (d Device) isPseudoTerminal() bool {
 // storageSubsystems have character devices that read and write disks, flash chips or memory.
 var storageSubsystems = []string{"bsg", "dax", "mmc_rpmb", "msr", "mtd", "nvme", "nvme-generic", "raw", "scsi_generic", "ubi"}
 
-// isDiskOrMemory goes by what the kernel says of the device, whatever its file is called.
+// isDiskOrMemory reports whether the device gives access to a disk or memory, by its type and number as well as its name.
 func (d Device) isDiskOrMemory() bool {
 	if d.isBlock() || rights.IsDiskOrMemory(d.From) {
 		return true

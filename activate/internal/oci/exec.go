@@ -88,7 +88,7 @@ func (b Bundle) frozen() bool {
 	return bytes.HasPrefix(text, []byte("1"))
 }
 
-// Process returns what the first command was started with.
+// Process returns the OCI process configuration of the container's main command.
 func (b Bundle) Process() (specs.Process, error) {
 	var config struct{ Process specs.Process }
 	text, err := os.ReadFile(b.path(configFile))

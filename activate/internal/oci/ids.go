@@ -44,7 +44,7 @@ func (m Mapping) Extents(first int) []syscall.SysProcIDMap {
 // Ranges gives each service with a running container a range of ids. The zero value is ready to use.
 type Ranges struct {
 	mu   sync.Mutex
-	held map[uint32]rangeHolder // by base
+	held map[uint32]rangeHolder // keyed by the first id of the range
 }
 
 type rangeHolder struct {

@@ -34,8 +34,8 @@ func PathOf(f *os.File) string { return fmt.Sprintf("/proc/%d/fd/%d", os.Getpid(
 // Launch takes one container from its bundle to its running program, through the runtime's create and start steps.
 type Launch struct {
 	Bundle
-	Launcher       io.Writer // the input of LauncherCommand
-	View           *os.File  // from Bundle.Make
+	Launcher       io.Writer // stdin of the LauncherCommand shell
+	View           *os.File  // the mount namespace from Bundle.Make
 	Stdout, Stderr *os.File
 
 	timeout time.Duration // for each run of the runtime; 0 means runtimeTimeout

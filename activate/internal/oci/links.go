@@ -37,7 +37,7 @@ func resolveLinks(s *specs.Spec) error {
 	return err
 }
 
-// mayLeadOutside is true where the kernel has links to the runtime's open files.
+// mayLeadOutside reports whether a path is in /proc or /dev/fd, whose links can lead to the runtime's open files outside the container.
 func mayLeadOutside(name string) bool {
 	return strings.HasPrefix(name, "/proc/") || strings.HasPrefix(name+"/", "/dev/fd/")
 }
@@ -81,7 +81,7 @@ func (f containerFiles) linkAt(name string) string {
 		if m.Type != bindType {
 			return ""
 		}
-		target, _ := os.Readlink(path.Join(m.Source, below)) // mostly it is no link, or is missing
+		target, _ := os.Readlink(path.Join(m.Source, below)) // usually the path is not a link, or is missing
 		return target
 	}
 	return ""

@@ -10,10 +10,10 @@ import (
 	"github.com/isonomia-mesh/isonomia/activate/confine"
 )
 
-// Unshare makes a user namespace, and with network a network namespace that it owns.
+// Unshare creates a user namespace with the given id maps. If network is set, it also creates a network namespace owned by it.
 type Unshare func(uids, gids []syscall.SysProcIDMap, network bool) (user, net *os.File, err error)
 
-// Namespaces are those that a container needs before the runtime runs. It runs in Layers, which owns Net.
+// Namespaces holds the namespaces that must exist before the OCI runtime runs. The container runs in the user namespace Layers, which owns Net.
 type Namespaces struct {
 	confine.Owners
 	Net *os.File

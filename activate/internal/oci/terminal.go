@@ -29,7 +29,7 @@ func receiveTerminal(socket string, create func() error) (*os.File, error) {
 		mode.Oflag &^= unix.ONLCR
 		_ = unix.IoctlSetTermios(fd, unix.TCSETS, mode)
 	}
-	_ = unix.SetNonblock(fd, true) // for deadlines
+	_ = unix.SetNonblock(fd, true) // read deadlines need a non-blocking descriptor
 	return os.NewFile(uintptr(fd), "terminal"), nil
 }
 

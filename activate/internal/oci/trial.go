@@ -19,7 +19,7 @@ import (
 
 const (
 	trialDir            = "container-trial"
-	trialTimeout        = 30 * time.Second       // of each step
+	trialTimeout        = 30 * time.Second       // timeout of each step
 	trialRange          = firstIDRangeBase - IDs // no service's container has these ids
 	trialAnswer         = "it works"
 	trialScript         = ": >/file && : >/volume/file && echo " + trialAnswer
@@ -158,7 +158,7 @@ func startShell(argv []string, attr *syscall.SysProcAttr) (shell, error) {
 
 func (s shell) end() {
 	s.input.Close()
-	_ = s.cmd.Wait() // its status means nothing
+	_ = s.cmd.Wait() // the exit status is irrelevant
 }
 
 // unshareByShell is an Unshare for a process that is no keeper.

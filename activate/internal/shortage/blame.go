@@ -5,13 +5,13 @@ import (
 	"slices"
 )
 
-// Service is one running instance.
+// Service is the memory use of one running service instance.
 type Service struct {
 	ID             string
 	Use            int64 // includes swapped pages and tmpfs files
 	LargestProcess int64
 	Reserved       int64
-	Unswappable    int64 // its limit: a service with one gets no swap
+	Unswappable    int64 // the service's memory limit, because a service with a limit gets no swap
 	Database       bool
 }
 
@@ -76,8 +76,8 @@ const (
 
 // Scores are values of oom_score_adj.
 type Scores struct {
-	New  int            // of a service that has just started
-	ByID map[string]int // of all processes of a service
+	New  int            // score of a service that has just started
+	ByID map[string]int // score of all processes of each service
 }
 
 // Rank returns OOM scores that make each service's largest process look as large to the kernel as the service's weighted excess memory. Later growth

@@ -37,7 +37,7 @@ func (m Machine) Outside() Use {
 	return Use{max(m.All.Resident-m.Services.Resident-m.Chores.Resident, 0), max(m.All.Swapped-m.Services.Swapped-m.Chores.Swapped, 0)}
 }
 
-// OtherPrograms is Outside without the kernel, whose lists of free pages make it vary by tens of megabytes.
+// OtherPrograms returns the memory of programs other than services. It excludes the kernel, whose use varies by tens of megabytes.
 func (m Machine) OtherPrograms() int64 { return max(m.Outside().Total()-m.Kernel, 0) }
 
 // NextCeiling returns the memory limit for all services and background tasks. It never drops to the services' current use, and their growth never
@@ -73,10 +73,10 @@ func (m Machine) pageCacheRoom() int64 {
 	return min(m.Ceiling-m.Services.Resident, m.Size-m.All.Resident-m.Reserve()/2)
 }
 
-// UntilKill is how much more the services can take before the kernel kills.
+// UntilKill returns how much more memory the services can use before the OOM killer runs.
 func (m Machine) UntilKill() int64 { return max(m.pageCacheRoom(), 0) + m.freeSwap() }
 
-// IsShort reports whether the services would leave too little for their programs, if they used all their memory at once.
+// IsShort reports whether too little memory would remain to cache the services' programs if none of their memory were swapped out.
 func (m Machine) IsShort() bool { return m.pageCacheRoom()-m.Services.Swapped < m.Reserve()*3/4 }
 
 // ChoresAreShort reports whether background tasks have reached their memory limit, and cannot swap.
@@ -84,7 +84,7 @@ func (m Machine) ChoresAreShort() bool {
 	return !m.canSwap() && m.Chores.Resident > 0 && m.ChoreLimit()-m.Chores.Resident < m.Reserve()
 }
 
-// OwnProtection returns what the kernel must not take from agent and keeper, given what they have. They share one program.
+// OwnProtection returns how much memory the kernel must not reclaim from the agent and the keeper, given their use. They share one binary.
 func (m Machine) OwnProtection(agent, keeper Use) (ofAgent, ofKeeper int64) {
 	return min(agent.Total()+m.Reserve()*3/4, m.Size/4), min(keeper.Total()+m.Reserve()/4, m.Size/4)
 }
@@ -119,7 +119,8 @@ func (m Machine) stallRule() (share float64, lasting Stall) {
 	return 0.25, Stall(5 * time.Second)
 }
 
-// After adds a span, in which processes have waited for so long. No single span is lasting: the machine may have been paused.
+// After returns the stall after a further span in which processes waited for the given time. One span alone never makes a stall lasting, because the
+// machine may have been paused.
 func (s Stall) After(m Machine, span, waited time.Duration) Stall {
 	share, lasting := m.stallRule()
 	if waited.Seconds() < share*span.Seconds() {

@@ -5,10 +5,10 @@ import (
 	"fmt"
 )
 
-// Allowance is how much output a node keeps of each service. The zero value of a field means its default.
+// Allowance limits how much log output a node keeps of each service. The zero value of a field means its default.
 type Allowance struct {
-	Rate  int   `json:"rate,omitempty"`  // lines a second of one stream, in the long run
-	Burst int   `json:"burst,omitempty"` // lines of one stream at once
+	Rate  int   `json:"rate,omitempty"`  // sustained lines per second of one stream
+	Burst int   `json:"burst,omitempty"` // lines that one stream may write in a burst
 	Size  int64 `json:"size,omitempty"`  // bytes of all files of a log
 }
 

@@ -105,7 +105,7 @@ func (m mySQL) readAll(ctx context.Context, s Session) error {
 
 // check walks the indexes of the tables that storedTablesQuery has listed, and reads their rows. A dump would fail at a broken view.
 func (m mySQL) check(ctx context.Context, s Session, login Command, listed string) error {
-	const atOnce = 100 // their names must fit into one argument
+	const atOnce = 100 // tables per query, because their names must fit into one argument
 	for some := range slices.Chunk(quotedTables(listed), atOnce) {
 		res, err := m.query(ctx, s, login, fmt.Sprintf("CHECK TABLE %[1]s; CHECKSUM TABLE %[1]s EXTENDED", strings.Join(some, ", ")))
 		if finding := firstCheckError(res.Stdout); finding != "" {

@@ -21,7 +21,7 @@ type Program struct {
 	Named      state.Engine // the engine that the model names, if any
 	Entrypoint []string
 	Command    []string
-	Default    []string // the image's own command
+	Default    []string // the image's default command (CMD)
 	Env        map[string]string
 	Dir        string
 	Volumes    []state.Bind
@@ -33,7 +33,7 @@ type Server struct {
 	DataDir string     // the path inside the container
 	Volume  state.Bind // the volume that contains DataDir
 
-	scripted bool // a shell runs args
+	scripted bool // true if a shell runs args
 	args     []string
 	env      map[string]string
 	dir      string

@@ -21,7 +21,7 @@ const pollInterval = 200 * time.Millisecond
 // Command is a program of the image. Passwords go into Env.
 type Command struct {
 	Argv, Env []string
-	Discard   bool // its standard output is not needed, and may be large
+	Discard   bool // discard standard output, which may be large
 }
 
 // Result is how a command has ended.
@@ -30,14 +30,14 @@ type Result struct {
 	Code           int
 }
 
-// Console runs a command beside the server. An error means that it could not be run.
+// Console runs a command in the database server's container. An error means that the command could not be run.
 type Console func(context.Context, Command) (Result, error)
 
 // Session queries a running database server through its image's client programs.
 type Session struct {
 	Server
 	Console Console
-	Ports   []int // on which it listens, as far as that is known
+	Ports   []int // the ports on which the server listens, if known
 }
 
 // Answer is the result of Ping.
@@ -46,18 +46,18 @@ type Answer int
 // The possible results of Ping.
 const (
 	Unknown  Answer = iota // the image has no program to ask with
-	Silent                 // no connection
-	Starting               // it recovers or loads its data
-	Serving                // even if it refuses the login
+	Silent                 // the server accepts no connection
+	Starting               // the server is recovering or loading its data
+	Serving                // the server answers, even if it refuses the login
 )
 
 // Ping asks whether the server takes clients.
 func (s Session) Ping(ctx context.Context) Answer { return engines[s.Engine].ping(ctx, s) }
 
-// Flush returns when the server's files have all that an orderly stop would have saved, so that it need only be paused for a copy.
+// Flush makes the server write everything that a clean shutdown would save, so that pausing it is enough for a consistent copy.
 func (s Session) Flush(ctx context.Context) error { return engines[s.Engine].flush(ctx, s) }
 
-// ReadAll has the server read all its data. It may change them, so it is only for a scratch server.
+// ReadAll makes the server read all its data, to detect damage. It may change the data, so use it only on a temporary server.
 func (s Session) ReadAll(ctx context.Context) error {
 	for s.Ping(ctx) == Starting && ctx.Err() == nil {
 		wait.For(ctx, pollInterval)

@@ -17,7 +17,7 @@ import (
 // NoteSuffix ends the name of a file that marks a volume as new: see activate/internal/firststart.
 const NoteSuffix = ".new"
 
-// StateDir is the state directory of a service on this node. It is a Disk.
+// StateDir is the path of a service's data directory on this node. It implements Disk.
 type StateDir string
 
 // Holder returns the data directory that contains a volume: d itself, or the shared volume's own directory.

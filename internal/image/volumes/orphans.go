@@ -24,7 +24,7 @@ type Change struct {
 	Mounted []string `json:"mounted,omitempty"`
 }
 
-// Disk answers questions about a service's data.
+// Disk reports which of a service's volumes exist and contain data.
 type Disk interface {
 	// Exists reports whether the service's own state has this directory.
 	Exists(dir string) bool
@@ -116,7 +116,7 @@ func (x mountComparison) successor(old state.Bind) (next state.Bind, ok bool) {
 
 func sameVolume(a, b state.Bind) bool { return a.Own == b.Own && a.Shared == b.Shared }
 
-// Assumed returns the Disk for a node that cannot be asked: all old volumes are there, and full.
+// Assumed returns a Disk for a node that cannot be asked. It assumes that all old volumes exist and contain data.
 func (c Change) Assumed() Disk { return assumedFullDisk(c.Old) }
 
 type assumedFullDisk []state.Bind

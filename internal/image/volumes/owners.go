@@ -11,7 +11,7 @@ const (
 	nobody = 65534
 )
 
-// ImportedIDs maps the owners in an archive.
+// ImportedIDs maps the owners in an imported archive to the ids that a volume stores.
 type ImportedIDs struct{}
 
 // OfTop returns the owner of the volume's top directory if the archive has no entry for it. Unowned lets the first writer create files there.

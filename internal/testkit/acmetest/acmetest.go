@@ -33,9 +33,9 @@ import (
 const PathNewOrder = "/order-plz"
 
 const (
-	loopback    = "127.0.0.1"
-	dialTimeout = 3 * time.Second
-	lifetime    = 90 * 24 * 60 * 60 // of certificates, in seconds
+	loopback                   = "127.0.0.1"
+	dialTimeout                = 3 * time.Second
+	certificateLifetimeSeconds = 90 * 24 * 60 * 60
 )
 
 // Config describes a CA. Only Dial is required.
@@ -84,10 +84,10 @@ func Start(t testing.TB, cfg Config) *CA {
 	}
 	visits, err := net.ListenTCP("tcp4", &net.TCPAddr{IP: net.ParseIP(loopback)})
 	check(t, err)
-	serve(t, visits, c.visit)
+	serve(t, visits, c.forwardChallenge)
 
 	logger := log.New(logWriter{c}, "", 0)
-	issuer := ca.New(logger, c.store, "", "ecdsa", 0, 1, map[string]ca.Profile{"default": {ValidityPeriod: lifetime}})
+	issuer := ca.New(logger, c.store, "", "ecdsa", 0, 1, map[string]ca.Profile{"default": {ValidityPeriod: certificateLifetimeSeconds}})
 	c.Roots.AddCert(issuer.GetRootCert(0).Cert)
 	validator := va.New(logger, int(netip.MustParseAddrPort(visits.Addr().String()).Port()), 0, false, c.serveDNS(t), c.store)
 	front := wfe.New(logger, c.store, validator, issuer, []string{"pebble.test"}, false, len(cfg.EAB) > 0, 0, 0)
@@ -128,8 +128,8 @@ func (c *CA) Intercept(f func(w http.ResponseWriter, r *http.Request, pebble htt
 	c.intercept = f
 }
 
-// visit passes pebble's request for a challenge to every address of the host. All that are up must give the same answer.
-func (c *CA) visit(w http.ResponseWriter, r *http.Request) {
+// forwardChallenge passes pebble's request for a challenge to every address of the host. All that are up must give the same answer.
+func (c *CA) forwardChallenge(w http.ResponseWriter, r *http.Request) {
 	host, _, _ := net.SplitHostPort(r.Host)
 	answers := map[string]bool{}
 	for _, address := range c.addresses(host) {
@@ -158,15 +158,15 @@ func (c *CA) SetRenewalWindow(serial string, start, end time.Time) error {
 }
 
 // Accounts counts the accounts that were made.
-func (c *CA) Accounts() int { return c.logged("accounts in memory") }
+func (c *CA) Accounts() int { return c.countLogLines("accounts in memory") }
 
 // Orders counts the orders that were made.
-func (c *CA) Orders() int { return c.logged("Added order") }
+func (c *CA) Orders() int { return c.countLogLines("Added order") }
 
 // Replacements counts the orders that named the certificate which they replace.
-func (c *CA) Replacements() int { return c.logged("is a replacement of") }
+func (c *CA) Replacements() int { return c.countLogLines("is a replacement of") }
 
-func (c *CA) logged(text string) int {
+func (c *CA) countLogLines(text string) int {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	return strings.Count(c.log.String(), text)

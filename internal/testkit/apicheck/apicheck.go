@@ -26,7 +26,7 @@ const (
 
 // Document is a loaded OpenAPI document. It is safe for concurrent use.
 type Document struct {
-	mux        *http.ServeMux // only finds patterns
+	mux        *http.ServeMux // used only to match a request to its route pattern
 	operations map[string]*openapi3.Operation
 	failure    *openapi3.Response
 }
@@ -38,7 +38,7 @@ func Load(path string) (*Document, error) {
 		return nil, err
 	}
 	for _, schema := range doc.Components.Schemas {
-		tighten(schema)
+		forbidUndeclared(schema)
 	}
 	d := &Document{mux: http.NewServeMux(), operations: map[string]*openapi3.Operation{}, failure: doc.Components.Responses["Failure"].Value}
 	for path, item := range doc.Paths.Map() {
@@ -47,7 +47,7 @@ func Load(path string) (*Document, error) {
 			d.operations[method+" "+path] = op
 			for _, response := range op.Responses.Map() {
 				for _, media := range response.Value.Content {
-					tighten(media.Schema)
+					forbidUndeclared(media.Schema)
 				}
 			}
 		}
@@ -55,8 +55,8 @@ func Load(path string) (*Document, error) {
 	return d, nil
 }
 
-// tighten makes a schema refuse what it does not declare. It does not follow references.
-func tighten(ref *openapi3.SchemaRef) {
+// forbidUndeclared makes a schema refuse what it does not declare. It does not follow references.
+func forbidUndeclared(ref *openapi3.SchemaRef) {
 	if ref == nil || ref.Ref != "" {
 		return
 	}
@@ -67,10 +67,10 @@ func tighten(ref *openapi3.SchemaRef) {
 	if values, ok := schema.Extensions["x-extensible-enum"].([]any); ok {
 		schema.Enum = append([]any{""}, values...)
 	}
-	tighten(schema.Items)
-	tighten(schema.AdditionalProperties.Schema)
+	forbidUndeclared(schema.Items)
+	forbidUndeclared(schema.AdditionalProperties.Schema)
 	for _, property := range schema.Properties {
-		tighten(property)
+		forbidUndeclared(property)
 	}
 }
 
@@ -149,7 +149,7 @@ func checkAnswer(declared *openapi3.Response, e exchange) error {
 			return fmt.Errorf("undeclared header %s", name)
 		}
 	}
-	if len(e.answerBody) == 0 && (e.cut || declared.Content == nil) {
+	if len(e.answerBody) == 0 && (e.truncated || declared.Content == nil) {
 		return nil
 	}
 	return checkBody("answer", declared.Content, e.answer.Header, e.answerBody)
@@ -184,11 +184,11 @@ func checkJSON(schema *openapi3.Schema, text []byte) error {
 	if err := json.Unmarshal(text, &value); err != nil {
 		return err
 	}
-	return schema.VisitJSON(value, openapi3.SetSchemaErrorMessageCustomizer(withoutSchema))
+	return schema.VisitJSON(value, openapi3.SetSchemaErrorMessageCustomizer(errorWithoutSchema))
 }
 
-// withoutSchema words an error. The default would print the whole schema.
-func withoutSchema(err *openapi3.SchemaError) string {
+// errorWithoutSchema words an error. The default would print the whole schema.
+func errorWithoutSchema(err *openapi3.SchemaError) string {
 	text := "/" + strings.Join(err.JSONPointer(), "/") + ": " + err.Reason
 	if err.Origin != nil {
 		text += ": " + err.Origin.Error()

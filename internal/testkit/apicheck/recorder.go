@@ -53,7 +53,7 @@ type exchange struct {
 	request                 *http.Request
 	answer                  *http.Response
 	requestBody, answerBody []byte
-	cut                     bool // the answer was not read to its end; answerBody has only the whole lines of a stream
+	truncated               bool // the answer was not read to its end; answerBody has only the whole lines of a stream
 }
 
 func (r *Recorder) exchanges() []exchange {
@@ -86,8 +86,8 @@ func readExchange(sent, received *bufio.Reader) (e exchange, err error) {
 	}
 	defer answer.Body.Close()
 	body, err := io.ReadAll(answer.Body)
-	e.answer, e.cut = answer, err != nil
-	if !e.cut {
+	e.answer, e.truncated = answer, err != nil
+	if !e.truncated {
 		e.answerBody = body
 	} else if mediaOf(answer.Header) == mediaStream {
 		e.answerBody = body[:bytes.LastIndexByte(body, '\n')+1]

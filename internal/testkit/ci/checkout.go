@@ -15,15 +15,15 @@ import (
 )
 
 const (
-	rotationFile = ".ci/rotation"
-	longSuffix   = "_Long"
-	marker       = "//ci:"
+	rotationFile     = ".ci/rotation"
+	longSuffix       = "_Long"
+	partMarkerPrefix = "//ci:"
 )
 
 // A checkout is the root directory of the repository.
 type checkout string
 
-// rotation returns the committed number.
+// rotation returns the number in .ci/rotation, which selects the tests of this CI run.
 func (c checkout) rotation() (int, error) {
 	text, err := os.ReadFile(filepath.Join(string(c), rotationFile))
 	if err != nil {
@@ -38,7 +38,7 @@ func (c checkout) rotation() (int, error) {
 
 // longTests reads the tests from the working tree, including files that are not committed yet.
 func (c checkout) longTests() ([]longTest, error) {
-	files, err := c.git("grep", "-lz", "--untracked", "-e", `^func Test.*`+longSuffix+`(`, "-e", "^"+marker, "--", "*_test.go")
+	files, err := c.git("grep", "-lz", "--untracked", "-e", `^func Test.*`+longSuffix+`(`, "-e", "^"+partMarkerPrefix, "--", "*_test.go")
 	if err != nil {
 		return nil, err
 	}
@@ -62,8 +62,8 @@ func (c checkout) longTests() ([]longTest, error) {
 	return all, nil
 }
 
-// beforeThisRotation returns the parent of the commit that last changed the number. It returns "" if the history does not
-// reach that far, and then no test counts as changed.
+// beforeThisRotation returns the parent of the commit that last changed .ci/rotation. It returns "" if the history does not reach that far, and then
+// no test counts as changed.
 func (c checkout) beforeThisRotation() string {
 	parents, _ := c.git("log", "-1", "--format=%P", "--", rotationFile)
 	first, _, _ := strings.Cut(strings.TrimSpace(parents), " ")
@@ -112,13 +112,13 @@ func parseLongTests(file, text, former string) ([]longTest, error) {
 	return tests, nil
 }
 
-func markedParts(doc *ast.CommentGroup) (parts []part) {
+func markedParts(doc *ast.CommentGroup) (parts []ciPart) {
 	if doc == nil {
 		return nil
 	}
 	for _, comment := range doc.List {
-		if name, found := strings.CutPrefix(comment.Text, marker); found {
-			parts = append(parts, part(name))
+		if name, found := strings.CutPrefix(comment.Text, partMarkerPrefix); found {
+			parts = append(parts, ciPart(name))
 		}
 	}
 	return parts
@@ -128,10 +128,10 @@ func markedParts(doc *ast.CommentGroup) (parts []part) {
 func checkMarks(test longTest) error {
 	for _, p := range test.marked {
 		if !strings.HasSuffix(test.name, longSuffix) {
-			return fmt.Errorf("%s is marked %s%s, so its name must end in %s", test.name, marker, p, longSuffix)
+			return fmt.Errorf("%s is marked %s%s, so its name must end in %s", test.name, partMarkerPrefix, p, longSuffix)
 		}
 		if !slices.Contains(partsWithLongTests(), p) {
-			return fmt.Errorf("%s is marked %s%s, but the parts are %v", test.name, marker, p, partsWithLongTests())
+			return fmt.Errorf("%s is marked %s%s, but the parts are %v", test.name, partMarkerPrefix, p, partsWithLongTests())
 		}
 	}
 	return nil

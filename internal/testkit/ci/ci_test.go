@@ -31,19 +31,19 @@ func TestARoundOfSharesRunsEveryLongTest(t *testing.T) {
 	const first = 5
 	for _, test := range all {
 		runs := 0
-		for rotation := first; rotation < first+shares; rotation++ {
+		for rotation := first; rotation < first+shareCount; rotation++ {
 			if test.isIn(partsOfARun(rotation)) {
 				runs++
 			}
 		}
 		want := 1
-		if test.isIn([]part{core}) {
-			want = shares
-		} else if slices.Equal(test.marked, []part{releases}) {
+		if test.isIn([]ciPart{core}) {
+			want = shareCount
+		} else if slices.Equal(test.marked, []ciPart{releases}) {
 			want = 0
 		}
 		if runs != want || !test.isIn(allParts()) {
-			t.Errorf("%s is in %v, and in %d of %d runs; want %d", test.name, test.parts(), runs, shares, want)
+			t.Errorf("%s is in %v, and in %d of %d runs; want %d", test.name, test.parts(), runs, shareCount, want)
 		}
 	}
 }
@@ -56,27 +56,27 @@ func TestEveryPartRunsSomething(t *testing.T) {
 	script, err := os.ReadFile("run")
 	testkit.Check(t, err)
 	for _, p := range allParts() {
-		if len(choose(all, []part{p}, 1)) == 0 && !strings.Contains(string(script), "has "+string(p)) {
+		if len(selectLongTests(all, []ciPart{p}, 1)) == 0 && !strings.Contains(string(script), "has "+string(p)) {
 			t.Errorf("part %s has no long test, and no step in the script run", p)
 		}
 	}
 }
 
 func TestChangedTestsAreLimited(t *testing.T) {
-	all := []longTest{{name: "TestCore_Long", marked: []part{core}, edit: testEdited}, {name: "TestUntouched_Long"}}
-	for i := range 3 * mostChanged {
+	all := []longTest{{name: "TestCore_Long", marked: []ciPart{core}, edit: testEdited}, {name: "TestUntouched_Long"}}
+	for i := range 3 * maxChangedTests {
 		all = append(all, longTest{name: fmt.Sprintf("TestNeighbour%d_Long", i), edit: fileEdited})
 	}
 	all = append(all, longTest{name: "TestEdited_Long", edit: testEdited})
 
-	got := names(choose(all, []part{core, changed}, 1))
-	if len(got) != 1+mostChanged || got[0] != "TestCore_Long" || got[1] != "TestEdited_Long" || slices.Contains(got, "TestUntouched_Long") {
+	got := names(selectLongTests(all, []ciPart{core, changed}, 1))
+	if len(got) != 1+maxChangedTests || got[0] != "TestCore_Long" || got[1] != "TestEdited_Long" || slices.Contains(got, "TestUntouched_Long") {
 		t.Errorf("core and changed have %v", got)
 	}
-	if next := names(choose(all, []part{core, changed}, 2)); slices.Equal(next, got) {
+	if next := names(selectLongTests(all, []ciPart{core, changed}, 2)); slices.Equal(next, got) {
 		t.Errorf("the next rotation has the same neighbours: %v", next)
 	}
-	if got := names(choose(all, []part{core}, 1)); len(got) != 1 {
+	if got := names(selectLongTests(all, []ciPart{core}, 1)); len(got) != 1 {
 		t.Errorf("the core alone has %v", got)
 	}
 }
@@ -112,7 +112,7 @@ tests() { file=$1; shift; { echo 'package a'; printf 'func Test%s\n' "$@"; } >a/
 	expect := func(want string, args ...string) {
 		t.Helper()
 		var out strings.Builder
-		if err := answer(&out, checkout(dir), args); err != nil {
+		if err := runCommand(&out, checkout(dir), args); err != nil {
 			out.WriteString(err.Error())
 		}
 		if out.String() != want {

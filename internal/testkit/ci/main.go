@@ -15,22 +15,22 @@ import (
 )
 
 func main() {
-	if err := answer(os.Stdout, ".", os.Args[1:]); err != nil {
+	if err := runCommand(os.Stdout, ".", os.Args[1:]); err != nil {
 		fmt.Fprintln(os.Stderr, "ci:", err)
 		os.Exit(2)
 	}
 }
 
-func answer(out io.Writer, root checkout, args []string) error {
+func runCommand(out io.Writer, root checkout, args []string) error {
 	rotation, err := root.rotation()
 	if err != nil {
 		return err
 	}
 	switch {
 	case slices.Equal(args, []string{"parts"}):
-		fmt.Fprintln(out, join(allParts()))
+		fmt.Fprintln(out, joinParts(allParts()))
 	case slices.Equal(args, []string{"due"}):
-		fmt.Fprintln(out, join(partsOfARun(rotation)))
+		fmt.Fprintln(out, joinParts(partsOfARun(rotation)))
 	case len(args) > 1 && args[0] == "tests":
 		return listTests(out, root, args[1:], rotation)
 	default:
@@ -40,28 +40,28 @@ func answer(out io.Writer, root checkout, args []string) error {
 }
 
 func listTests(out io.Writer, root checkout, names []string, rotation int) error {
-	var parts []part
+	var parts []ciPart
 	for _, name := range names {
-		if part(name) != changed && !slices.Contains(allParts(), part(name)) {
-			return fmt.Errorf("there is no part %q, only: %s %s", name, join(allParts()), changed)
+		if ciPart(name) != changed && !slices.Contains(allParts(), ciPart(name)) {
+			return fmt.Errorf("there is no part %q, only: %s %s", name, joinParts(allParts()), changed)
 		}
-		parts = append(parts, part(name))
+		parts = append(parts, ciPart(name))
 	}
 	all, err := root.longTests()
 	if err != nil {
 		return err
 	}
-	for _, test := range choose(all, parts, rotation) {
+	for _, test := range selectLongTests(all, parts, rotation) {
 		in := test.parts()
 		if !test.isIn(parts) {
-			in = []part{changed}
+			in = []ciPart{changed}
 		}
-		fmt.Fprintf(out, "./%s %s %s\n", test.dir, test.name, join(in))
+		fmt.Fprintf(out, "./%s %s %s\n", test.dir, test.name, joinParts(in))
 	}
 	return nil
 }
 
-func join(parts []part) string {
+func joinParts(parts []ciPart) string {
 	names := make([]string, len(parts))
 	for i, p := range parts {
 		names[i] = string(p)

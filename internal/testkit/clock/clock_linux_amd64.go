@@ -11,7 +11,7 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// Lead is how far clocks are ahead. Its file has the seconds, as a native int64.
+// Lead is the offset by which clocks run ahead. Its shared file holds the seconds as a native int64.
 type Lead struct{ seconds *atomic.Int64 }
 
 const fileSize = 8
@@ -27,7 +27,7 @@ func Create(path string) (Lead, error) {
 // Open returns a lead that another process advances.
 func Open(path string) (Lead, error) { return mapFile(path, os.O_RDONLY, unix.PROT_READ) }
 
-// mapFile never unmaps, because any thread may be reading the time.
+// mapFile maps the offset file into memory. It never unmaps it, because any thread may be reading the time.
 func mapFile(path string, flag, protection int) (Lead, error) {
 	f, err := os.OpenFile(path, flag, 0)
 	if err != nil {
@@ -65,7 +65,7 @@ func (l Lead) addTo(clocks ...int) error {
 	return nil
 }
 
-// The assembly shares these.
+// The assembly code also uses these variables.
 var (
 	vdsoGettime uintptr
 	leads       [2]atomic.Pointer[atomic.Int64] // by the id of the clock; the runtime reads no others

@@ -68,7 +68,7 @@ func (c *Cloudflare) RoundTrip(r *http.Request) (*http.Response, error) {
 	case c.intercept != nil:
 		c.intercept(w, r)
 	case r.Header.Get("Authorization") != "Bearer "+Token:
-		refuse(w, http.StatusForbidden, 9109, "Invalid access token")
+		writeError(w, http.StatusForbidden, 9109, "Invalid access token")
 	default:
 		c.mux.ServeHTTP(w, r.Clone(r.Context()))
 	}
@@ -120,14 +120,14 @@ func listZones(w http.ResponseWriter, r *http.Request) {
 	if r.FormValue("name") == Zone {
 		zones = append(zones, map[string]string{"id": zoneID, "name": Zone})
 	}
-	answerPage(w, r, zones)
+	writePage(w, r, zones)
 }
 
 func (c *Cloudflare) list(w http.ResponseWriter, r *http.Request) {
 	differs := func(parameter, value string) bool {
 		return r.FormValue(parameter) != "" && !strings.EqualFold(r.FormValue(parameter), value)
 	}
-	answerPage(w, r, slices.DeleteFunc(append([]CloudflareRecord{}, c.records...), func(x CloudflareRecord) bool {
+	writePage(w, r, slices.DeleteFunc(append([]CloudflareRecord{}, c.records...), func(x CloudflareRecord) bool {
 		return differs("name", x.Name) || differs("type", x.Type) || differs("content.exact", x.Content) || !strings.Contains(x.Content, r.FormValue("content.contains"))
 	}))
 }
@@ -135,7 +135,7 @@ func (c *Cloudflare) list(w http.ResponseWriter, r *http.Request) {
 func (c *Cloudflare) create(w http.ResponseWriter, r *http.Request) {
 	var next CloudflareRecord
 	if json.NewDecoder(r.Body).Decode(&next) != nil || next.Proxied && next.Type == "TXT" {
-		refuse(w, http.StatusBadRequest, 1004, "DNS Validation Error")
+		writeError(w, http.StatusBadRequest, 1004, "DNS Validation Error")
 		return
 	}
 	if refusesTTL(w, next) {
@@ -148,26 +148,26 @@ func (c *Cloudflare) create(w http.ResponseWriter, r *http.Request) {
 		switch {
 		case have.Name != next.Name:
 		case have.Type == next.Type && have.Content == next.Content:
-			refuse(w, http.StatusBadRequest, 81058, "An identical record already exists.")
+			writeError(w, http.StatusBadRequest, 81058, "An identical record already exists.")
 			return
 		case have.Type == "CNAME" && next.Type != "TXT":
-			refuse(w, http.StatusBadRequest, 81054, "A CNAME record with that host already exists.")
+			writeError(w, http.StatusBadRequest, 81054, "A CNAME record with that host already exists.")
 			return
 		}
 	}
 	c.writes++
-	answer(w, map[string]any{"result": c.store(next)})
+	writeSuccess(w, map[string]any{"result": c.store(next)})
 }
 
 func (c *Cloudflare) change(w http.ResponseWriter, r *http.Request) {
 	i := slices.IndexFunc(c.records, func(x CloudflareRecord) bool { return x.ID == r.PathValue("id") })
 	if i < 0 {
-		refuse(w, http.StatusNotFound, 81044, "Record does not exist.")
+		writeError(w, http.StatusNotFound, 81044, "Record does not exist.")
 		return
 	}
 	if c.writes++; r.Method == http.MethodDelete {
 		c.records = slices.Delete(c.records, i, i+1)
-		answer(w, map[string]any{"result": map[string]string{"id": r.PathValue("id")}})
+		writeSuccess(w, map[string]any{"result": map[string]string{"id": r.PathValue("id")}})
 		return
 	}
 	var patch CloudflareRecord
@@ -176,10 +176,10 @@ func (c *Cloudflare) change(w http.ResponseWriter, r *http.Request) {
 		return
 	}
 	c.records[i].TTL, c.records[i].Content = patch.TTL, patch.Content
-	answer(w, map[string]any{"result": c.records[i]})
+	writeSuccess(w, map[string]any{"result": c.records[i]})
 }
 
-// batch is one transaction.
+// batch handles a batch request, which succeeds or fails as a whole.
 func (c *Cloudflare) batch(w http.ResponseWriter, r *http.Request) {
 	var steps map[string][]CloudflareRecord
 	_ = json.NewDecoder(r.Body).Decode(&steps)
@@ -197,31 +197,31 @@ func (c *Cloudflare) batch(w http.ResponseWriter, r *http.Request) {
 			}
 		}
 	}
-	answer(w, map[string]any{"result": steps})
+	writeSuccess(w, map[string]any{"result": steps})
 }
 
 func refusesTTL(w http.ResponseWriter, r CloudflareRecord) bool {
 	isTooShort := r.TTL > automaticTTL && r.TTL < leastTTL
 	if isTooShort {
-		refuse(w, http.StatusBadRequest, 1004, "DNS Validation Error", map[string]any{"code": 9021, "message": "Invalid TTL"})
+		writeError(w, http.StatusBadRequest, 1004, "DNS Validation Error", map[string]any{"code": 9021, "message": "Invalid TTL"})
 	}
 	return isTooShort
 }
 
-func answerPage[T any](w http.ResponseWriter, r *http.Request, all []T) {
+func writePage[T any](w http.ResponseWriter, r *http.Request, all []T) {
 	const perPage = 100
 	page, _ := strconv.Atoi(r.FormValue("page"))
 	from := min(max(page-1, 0)*perPage, len(all))
 	shown := all[from:min(from+perPage, len(all))]
-	answer(w, map[string]any{"result": shown, "result_info": map[string]int{"page": max(page, 1), "per_page": perPage, "count": len(shown), "total_count": len(all)}})
+	writeSuccess(w, map[string]any{"result": shown, "result_info": map[string]int{"page": max(page, 1), "per_page": perPage, "count": len(shown), "total_count": len(all)}})
 }
 
-func answer(w http.ResponseWriter, body map[string]any) {
+func writeSuccess(w http.ResponseWriter, body map[string]any) {
 	body["success"], body["errors"], body["messages"] = true, []any{}, []any{}
 	_ = json.NewEncoder(w).Encode(body)
 }
 
-func refuse(w http.ResponseWriter, status, code int, message string, causes ...any) {
+func writeError(w http.ResponseWriter, status, code int, message string, causes ...any) {
 	w.WriteHeader(status)
 	_ = json.NewEncoder(w).Encode(map[string]any{"success": false, "result": nil, "errors": []any{map[string]any{"code": code, "message": message, "error_chain": causes}}})
 }

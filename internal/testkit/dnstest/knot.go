@@ -151,7 +151,7 @@ func (k *Knot) ask(name string, kind uint16) (records []dns.RR, err error) {
 	return records, err
 }
 
-// Records returns what visitors and CAs learn of a name: "TTL TYPE VALUE", sorted.
+// Records returns the records that clients and CAs get for a name, as sorted lines of "TTL TYPE VALUE".
 func (k *Knot) Records(name string) (lines []string) {
 	for _, kind := range []uint16{dns.TypeA, dns.TypeAAAA, dns.TypeTXT} {
 		records, err := k.ask(name, kind)

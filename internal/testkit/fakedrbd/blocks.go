@@ -27,15 +27,15 @@ func (d *device) size() int64 {
 
 // isMounted reports whether any namespace has the device mounted.
 func (d *device) isMounted() bool {
-	syscall.ForkLock.RLock() // a child would keep the claim until its exec
+	syscall.ForkLock.RLock() // a forked child would keep the exclusive open until its exec
 	defer syscall.ForkLock.RUnlock()
 	file, err := os.OpenFile(d.data.Name(), os.O_EXCL, 0)
 	file.Close()
 	return errors.Is(err, unix.EBUSY)
 }
 
-// control sends requests to the device's XFS, through a second mount that is attached nowhere.
-func (d *device) control(requests ...uint) error {
+// ioctlXFS sends requests to the device's XFS, through a second mount that is attached nowhere.
+func (d *device) ioctlXFS(requests ...uint) error {
 	if !d.isMounted() {
 		return unix.EINVAL
 	}

@@ -18,8 +18,8 @@ const (
 	consistent   diskState = "Consistent"
 	upToDate     diskState = "UpToDate"
 
-	fencing = "--fencing=resource-and-stonith"
-	whole   = "whole" // begins the metadata of a copy that is consistent
+	fencing          = "--fencing=resource-and-stonith"
+	consistentMarker = "whole" // written at the start of a consistent copy's metadata
 )
 
 type device struct {
@@ -27,7 +27,7 @@ type device struct {
 	minor      string
 	data, meta *os.File // the loop devices
 	disk       diskState
-	secret     string // "" = StandAlone
+	secret     string // empty in the state StandAlone
 	peer       *device
 
 	primary, fenced, suspended bool
@@ -58,11 +58,11 @@ func (d *device) String() string {
 	return fmt.Sprintf("%s: cs:%s C %s-----\n    ns:0 lo:0 oos:0\n", d.minor, state, flag)
 }
 
-func (m *Machine) do(args []string) error {
+func (m *Machine) runCommand(args []string) error {
 	switch args[0] {
 	case "--force": // drbdmeta --force MINOR v08 DEVICE flex-external COMMAND
 		if args[5] == "set-gi" {
-			return os.WriteFile(args[3], []byte(whole), 0)
+			return os.WriteFile(args[3], []byte(consistentMarker), 0)
 		}
 		return nil
 	case "new-resource", "new-minor", "resize":
@@ -71,8 +71,8 @@ func (m *Machine) do(args []string) error {
 		return m.attach(args[1], args[2], args[3], slices.Contains(args, fencing))
 	}
 	for minor, d := range m.devices {
-		if port := minor[len(minor)-3:]; strings.HasSuffix(args[1], port) { // so end minor, resource and address
-			return d.do(args[0], args[2:])
+		if port := minor[len(minor)-3:]; strings.HasSuffix(args[1], port) { // the minor number, resource name and address all end in these digits
+			return d.runCommand(args[0], args[2:])
 		}
 	}
 	if args[0] == "down" {
@@ -90,11 +90,11 @@ func (m *Machine) attach(minor, data, meta string, fenced bool) (err error) {
 	if d.meta, err = os.OpenFile(meta, os.O_RDWR|os.O_SYNC, 0); err != nil {
 		return err
 	}
-	start := make([]byte, len(whole))
+	start := make([]byte, len(consistentMarker))
 	if _, err := d.meta.ReadAt(start, 0); err != nil {
 		return err
 	}
-	if string(start) == whole {
+	if string(start) == consistentMarker {
 		d.disk = consistent
 	}
 	return os.Symlink(data, d.path())
@@ -102,7 +102,7 @@ func (m *Machine) attach(minor, data, meta string, fenced bool) (err error) {
 
 func (d *device) path() string { return d.machine.root + "/dev/drbd" + d.minor }
 
-func (d *device) do(command string, args []string) error {
+func (d *device) runCommand(command string, args []string) error {
 	if (command == "secondary" || command == "down") && d.isMounted() {
 		return errors.New("device is held open by someone")
 	}
@@ -111,7 +111,7 @@ func (d *device) do(command string, args []string) error {
 		d.secret = args[0]
 	case "disconnect":
 		d.secret = ""
-		d.part()
+		d.disconnectPeer()
 	case "disk-options":
 		d.fenced = args[0] == fencing
 	case "resume-io":
@@ -130,7 +130,7 @@ func (d *device) do(command string, args []string) error {
 		}
 		d.primary = false
 	case "down":
-		d.part()
+		d.disconnectPeer()
 		d.remove()
 	default:
 		return errors.New("the fake does not know " + command)
@@ -138,8 +138,8 @@ func (d *device) do(command string, args []string) error {
 	return nil
 }
 
-// meet pairs two devices once one of them is primary.
-func meet(source, target *device) {
+// pairDevices pairs two devices once one of them is primary.
+func pairDevices(source, target *device) {
 	if target.primary {
 		source, target = target, source
 	}
@@ -154,25 +154,25 @@ func meet(source, target *device) {
 	source.peer = target
 	target.peer = source
 	target.disk = upToDate
-	_, err := target.meta.WriteAt([]byte(whole), 0)
+	_, err := target.meta.WriteAt([]byte(consistentMarker), 0)
 	source.machine.world.check(err)
 	source.resume()
 }
 
-// part ends a link, and leaves the secondary with all that the primary has written.
-func (d *device) part() {
+// disconnectPeer ends a link, and leaves the secondary with all that the primary has written.
+func (d *device) disconnectPeer() {
 	peer := d.peer
 	switch {
 	case peer == nil:
 		return
 	case peer.primary:
-		peer.part()
+		peer.disconnectPeer()
 		return
 	case d.primary:
-		froze := d.control(ioctlFreeze) == nil
+		froze := d.ioctlXFS(ioctlFreeze) == nil
 		d.copyTo(peer)
 		if d.suspended = d.fenced; froze && !d.suspended {
-			_ = d.control(ioctlThaw)
+			_ = d.ioctlXFS(ioctlThaw)
 		}
 	}
 	d.peer = nil
@@ -182,11 +182,11 @@ func (d *device) part() {
 func (d *device) resume() {
 	if d.suspended {
 		d.suspended = false
-		_ = d.control(ioctlThaw) // it may not be mounted
+		_ = d.ioctlXFS(ioctlThaw) // it may not be mounted
 	}
 }
 
-func (d *device) crash() { _ = d.control(ioctlShutDown, ioctlThaw) }
+func (d *device) crash() { _ = d.ioctlXFS(ioctlShutDown, ioctlThaw) }
 
 func (d *device) remove() {
 	os.Remove(d.path())

@@ -24,8 +24,8 @@ import (
 // RootVariable tells the driver where a Machine's directory is.
 const RootVariable = "ISONOMIA_TEST_DRBD_ROOT"
 
-// program is drbdsetup and drbdmeta. It passes its arguments on, and gets a line that is empty or an error.
-const program = `#!/bin/sh
+// fakeToolScript is drbdsetup and drbdmeta. It passes its arguments on, and gets a line that is empty or an error.
+const fakeToolScript = `#!/bin/sh
 root=${0%/usr/sbin/*}
 mkfifo "$root/run/$$" && exec 9<>"$root/run/$$" || exit
 echo $$ "$@" >"$root/requests"
@@ -33,7 +33,7 @@ read -r error <&9
 [ -z "$error" ] || { echo "$error" >&2; exit 11; }
 `
 
-// World has the machines whose disks can pair.
+// World holds the machines whose fake DRBD devices can connect to each other.
 type World struct {
 	t       testing.TB
 	serving sync.WaitGroup
@@ -106,7 +106,7 @@ func (m *Machine) install() (requests *os.File, err error) {
 		}
 	}
 	for _, name := range []string{"drbdsetup", "drbdmeta"} {
-		if err := os.WriteFile(filepath.Join(m.root, "usr/sbin", name), []byte(program), 0o755); err != nil {
+		if err := os.WriteFile(filepath.Join(m.root, "usr/sbin", name), []byte(fakeToolScript), 0o755); err != nil {
 			return nil, err
 		}
 	}
@@ -121,9 +121,9 @@ func (m *Machine) answer(caller string, args []string) {
 	pipe := filepath.Join(m.root, "run", caller)
 	m.world.change(func() {
 		if _, err := os.Stat(pipe); err != nil {
-			return // it has asked before a power cut
+			return // the request was sent before a power cut
 		}
-		if err := m.do(args); err != nil {
+		if err := m.runCommand(args); err != nil {
 			refusal = err.Error()
 		}
 	})
@@ -138,7 +138,7 @@ func (m *Machine) answer(caller string, args []string) {
 func (m *Machine) CutPower(kill func()) {
 	m.world.change(func() {
 		for _, d := range m.devices {
-			d.part()
+			d.disconnectPeer()
 			d.crash()
 		}
 		kill()
@@ -164,7 +164,7 @@ func (w *World) change(f func()) {
 				continue
 			}
 			if other := waiting[d.secret]; other != nil && other.peer == nil {
-				meet(d, other)
+				pairDevices(d, other)
 			}
 			waiting[d.secret] = d
 		}

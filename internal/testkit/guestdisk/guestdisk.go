@@ -24,7 +24,7 @@ const (
 	UserMode Kind = "uml"
 )
 
-// Network is a machine's place in a network of 16 bits.
+// Network is a machine's address configuration in a /16 network.
 type Network struct {
 	Card             string // as the machine's kernel names it
 	Address, Gateway string

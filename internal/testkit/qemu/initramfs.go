@@ -53,7 +53,7 @@ func (i *Initramfs) Copy(t testing.TB, from, name string) {
 func (i *Initramfs) Program(t testing.TB, from, name string) {
 	t.Helper()
 	i.Copy(t, from, name)
-	said, _ := exec.Command("ldd", from).Output() // fails for one that needs none
+	said, _ := exec.Command("ldd", from).Output() // ldd fails for a static program, which needs no libraries
 	for _, library := range regexp.MustCompile(`/\S+`).FindAllString(string(said), -1) {
 		i.Copy(t, library, strings.TrimPrefix(library, "/"))
 	}

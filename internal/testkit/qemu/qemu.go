@@ -34,8 +34,8 @@ var boards = map[Arch]struct {
 type Machine struct {
 	Arch           Arch
 	Kernel, Initrd string
-	Parameters     string   // of the kernel
-	Flags          []string // of qemu
+	Parameters     string   // the kernel's command line
+	Flags          []string // additional flags for qemu
 }
 
 // Command returns the emulator, whose output is the console. It ends when the kernel panics.
@@ -60,7 +60,7 @@ func Kernel(t testing.TB, arch Arch) string {
 	return testkit.CachedDir(t, "kernel", kernelScript, string(arch))
 }
 
-// Release is the code name of a Debian.
+// Release is the code name of a Debian release.
 type Release string
 
 const (
@@ -68,7 +68,7 @@ const (
 	Debian13 Release = "trixie"
 )
 
-// Debian returns an AMD64 machine in a network of 16 bits. It puts its disk, and root's SSH key as key, into dir.
+// Debian returns an AMD64 machine in a /16 network. It writes the files disk and key (root's SSH key) into dir.
 func Debian(t testing.TB, release Release, dir, hostname, address, gateway string) Machine {
 	t.Helper()
 	testkit.NeedPrograms(t, boards[AMD64].emulator)

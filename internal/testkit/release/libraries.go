@@ -12,8 +12,8 @@ import (
 // The first three releases pin raft v1.8.0, which is not approved. Their code is built unchanged, with the go.mod of the
 // third and these edits. One go.mod for all lets them share compiled libraries with each other and with this tree.
 var (
-	repinned = []Release{First, Second, Third}
-	edits    = []string{
+	releasesWithReplacedLibraries = []Release{First, Second, Third}
+	goModEdits                    = []string{
 		"-require=github.com/hashicorp/raft@v1.7.3",
 		"-require=github.com/hashicorp/serf@v0.10.4",
 		"-require=github.com/hashicorp/memberlist@v0.6.0",
@@ -26,12 +26,12 @@ var (
 
 // cacheKey changes with the edits, so that nothing is used that was cached with other libraries.
 func (r Release) cacheKey() string {
-	return fmt.Sprintf("%s-%.4x", r, sha256.Sum256(fmt.Append(nil, edits)))
+	return fmt.Sprintf("%s-%.4x", r, sha256.Sum256(fmt.Append(nil, goModEdits)))
 }
 
 // repin rewrites go.mod and go.sum in the release's source tree, without the network. root is this checkout.
 func (r Release) repin(root, source string) error {
-	if !slices.Contains(repinned, r) {
+	if !slices.Contains(releasesWithReplacedLibraries, r) {
 		return nil
 	}
 	mod, errMod := run(root, "git", "show", string(Third)+":go.mod")
@@ -44,6 +44,6 @@ func (r Release) repin(root, source string) error {
 			return err
 		}
 	}
-	_, err := run(source, append([]string{"go", "mod", "edit"}, edits...)...)
+	_, err := run(source, append([]string{"go", "mod", "edit"}, goModEdits...)...)
 	return err
 }

@@ -1,5 +1,5 @@
-// Package soak tells a test how much to do. A test that asks names its part of the soak on the line above its
-// declaration, as in "//soak:kills". The script run, beside this file, finds it by that.
+// Package soak scales a test's work: little in CI, and much in the soak (the long stress run). A test that uses it names its part of the soak on the
+// line above its declaration, as in "//soak:kills". The script run, beside this file, finds tests by that line.
 package soak
 
 import (
@@ -15,8 +15,8 @@ const (
 	roundsEnv = "ISONOMIA_SOAK_ROUNDS"
 	lengthEnv = "ISONOMIA_SOAK_FOR"
 
-	// lastRound is what the longest round and the checks after it may take.
-	lastRound = 7 * time.Minute
+	// lastRoundReserve is the time reserved for the longest round and the checks after it.
+	lastRoundReserve = 7 * time.Minute
 )
 
 // Pick returns the value for CI, for make soak-quick or for make soak.
@@ -44,16 +44,16 @@ func Only(t testing.TB) {
 // Count is Pick for a number of rounds, seeds or crash points. ISONOMIA_SOAK_ROUNDS overrides it.
 func Count(t testing.TB, usual, quick, full int) int {
 	t.Helper()
-	return overridden(t, roundsEnv, strconv.Atoi, Pick(usual, quick, full))
+	return envOverride(t, roundsEnv, strconv.Atoi, Pick(usual, quick, full))
 }
 
 // Length is Pick for a time. ISONOMIA_SOAK_FOR overrides it.
 func Length(t testing.TB, usual, quick, full time.Duration) time.Duration {
 	t.Helper()
-	return overridden(t, lengthEnv, time.ParseDuration, Pick(usual, quick, full))
+	return envOverride(t, lengthEnv, time.ParseDuration, Pick(usual, quick, full))
 }
 
-func overridden[T int | time.Duration](t testing.TB, name string, parse func(string) (T, error), otherwise T) T {
+func envOverride[T int | time.Duration](t testing.TB, name string, parse func(string) (T, error), otherwise T) T {
 	t.Helper()
 	text := os.Getenv(name)
 	if text == "" {
@@ -69,10 +69,10 @@ func overridden[T int | time.Duration](t testing.TB, name string, parse func(str
 // Late reports whether the full soak is too near its timeout to begin another round. So a slow machine does fewer.
 func Late(t *testing.T) bool {
 	deadline, limited := t.Deadline()
-	return Pick(false, false, limited) && time.Until(deadline) < lastRound
+	return Pick(false, false, limited) && time.Until(deadline) < lastRoundReserve
 }
 
-// SkipIfLate is Late for a round that is a parallel subtest. Call it after t.Parallel.
+// SkipIfLate skips a round that is a parallel subtest if Late reports true. Call it after t.Parallel.
 func SkipIfLate(t *testing.T) {
 	t.Helper()
 	if Late(t) {

@@ -9,8 +9,8 @@ import (
 )
 
 const (
-	listedTimes    = 15
-	longestMessage = 300 // characters
+	maxListedTests   = 15
+	maxMessageLength = 300 // characters
 )
 
 // printSummary repeats the name of each failure, because a failed cluster has printed hundreds of lines before.
@@ -34,14 +34,14 @@ func printSummary(out io.Writer, results []*result) {
 		}
 	}
 	for _, reason := range slices.Sorted(maps.Keys(skips)) {
-		fmt.Fprintf(out, "%4d skipped: %.*s\n", skips[reason], longestMessage, reason)
+		fmt.Fprintf(out, "%4d skipped: %.*s\n", skips[reason], maxMessageLength, reason)
 	}
 	for _, r := range failures {
 		fmt.Fprintln(out, "FAIL", r.name())
 		if r.outcome == unfinished {
 			fmt.Fprintln(out, "    it was still running when its package ended")
 		} else if r.message != "" {
-			fmt.Fprintf(out, "    %s: %.*s\n", r.place, longestMessage, r.message)
+			fmt.Fprintf(out, "    %s: %.*s\n", r.place, maxMessageLength, r.message)
 		}
 	}
 	fmt.Fprintf(out, "%d passed, %d failed, %d skipped\n", count[passed], len(failures), count[skipped])
@@ -61,7 +61,7 @@ func printTimes(out io.Writer, results []*result) {
 
 func printLargest(out io.Writer, title string, tests []*result, seconds func(*result) float64) {
 	slices.SortStableFunc(tests, func(a, b *result) int { return cmp.Compare(seconds(b), seconds(a)) })
-	for i, r := range tests[:min(len(tests), listedTimes)] {
+	for i, r := range tests[:min(len(tests), maxListedTests)] {
 		if seconds(r) == 0 {
 			return
 		}

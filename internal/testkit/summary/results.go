@@ -35,8 +35,8 @@ type result struct {
 	pkg, test        string
 	outcome          action
 	seconds          float64
-	processorSeconds float64 // of its clusters
-	place, message   string  // of the last thing that it logged
+	processorSeconds float64 // CPU time of the test's clusters
+	place, message   string  // source position and text of the test's last log line
 }
 
 func (r *result) name() string { return strings.TrimSpace(r.pkg + " " + r.test) }
@@ -44,8 +44,8 @@ func (r *result) name() string { return strings.TrimSpace(r.pkg + " " + r.test) 
 const modulePrefix = "github.com/isonomia-mesh/isonomia/"
 
 var (
-	logged        = regexp.MustCompile(`^ +(\w+\.go:\d+): (.*)`)
-	processorTime = regexp.MustCompile(`^processor time: ([0-9.]+) s`)
+	logLinePattern = regexp.MustCompile(`^ +(\w+\.go:\d+): (.*)`)
+	processorTime  = regexp.MustCompile(`^processor time: ([0-9.]+) s`)
 	// A cluster logs these after its test has ended, so they say nothing about why it ended.
 	clusterReport = regexp.MustCompile(`^(=== |processor time|what happened)`)
 )
@@ -81,7 +81,7 @@ func readResults(events io.Reader) ([]*result, error) {
 }
 
 func (r *result) read(line string) {
-	match := logged.FindStringSubmatch(line)
+	match := logLinePattern.FindStringSubmatch(line)
 	if match == nil {
 		return
 	}

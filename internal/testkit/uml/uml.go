@@ -21,8 +21,8 @@ import (
 // release is the oldest supported Debian, because its kernel is linked with this machine's C library.
 const release = "bookworm"
 
-// withMemory mounts the file system that holds the machine's memory. On a disk, this machine would keep writing that memory out.
-const withMemory = `mkdir -p "$0"; mount -t tmpfs memory "$0"; TMPDIR=$0 exec "$@" uml_dir="$0"`
+// mountMemoryScript mounts the file system that holds the machine's memory. On a disk, this machine would keep writing that memory out.
+const mountMemoryScript = `mkdir -p "$0"; mount -t tmpfs memory "$0"; TMPDIR=$0 exec "$@" uml_dir="$0"`
 
 // Machine says what to boot.
 type Machine struct {
@@ -31,7 +31,7 @@ type Machine struct {
 	TAP, HardwareAddress       string // of the network card
 	Megabytes                  int
 	Number                     int      // machines with consecutive numbers use different processors
-	Parameters                 []string // of the kernel
+	Parameters                 []string // the kernel's command line
 }
 
 // Prepare makes the machine's disk, and returns the command line that boots from it. The command's output is the console.
@@ -45,14 +45,14 @@ func (m Machine) Prepare(t testing.TB) []string {
 	testkit.NeedPrograms(t, "taskset", "unshare")
 	return slices.Concat(
 		[]string{"taskset", "--cpu-list", strconv.Itoa(m.processor(t))}, // each system call switches between two processes, which is slow across processors
-		[]string{"unshare", "--mount", "--propagation", "slave", "sh", "-ec", withMemory, m.Dir + "/memory"},
+		[]string{"unshare", "--mount", "--propagation", "slave", "sh", "-ec", mountMemoryScript, m.Dir + "/memory"},
 		[]string{kernelDir + "/kernel", fmt.Sprintf("mem=%dM", m.Megabytes), "ubd0=" + m.Dir + "/disk", "root=/dev/ubda", "rw", "quiet",
 			"con=null", "con0=null,fd:1", "systemd.hostname=" + m.Hostname,
 			fmt.Sprintf("vec0:transport=tap,ifname=%s,depth=128,gro=1,mac=%s", m.TAP, m.HardwareAddress)},
 		m.Parameters)
 }
 
-// processor returns one of those that this process may use.
+// processor chooses one of the CPUs that this process may use.
 func (m Machine) processor(t testing.TB) int {
 	t.Helper()
 	var allowed unix.CPUSet
@@ -68,7 +68,7 @@ func (m Machine) processor(t testing.TB) int {
 	return numbers[m.Number%len(numbers)]
 }
 
-// Processes are those of a machine that a test may stop with a signal. The others are its programs, which the kernel traces.
+// Processes holds the pids of a machine that a test may stop with a signal. Its other processes are guest programs, which its kernel traces.
 type Processes struct {
 	Kernel     int
 	DiskServer int
