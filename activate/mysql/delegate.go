@@ -6,6 +6,7 @@ import (
 	"regexp"
 	"slices"
 	"strings"
+	"sync"
 
 	"github.com/isonomia-mesh/isonomia/model/types"
 )
@@ -14,51 +15,52 @@ import (
 // those statements that manage this database's accounts. Parsing only selects such statements: an unrecognised one runs unchanged, as the database's
 // owner.
 
-// compileSQLPattern compiles a pattern for piece.bare. In the pattern, a space matches one or more spaces, and ~ matches any number.
-func compileSQLPattern(pattern string) *regexp.Regexp {
+// lazySQLPattern compiles a pattern for piece.bare. In the pattern, a space matches one or more spaces, and ~ matches any number.
+func lazySQLPattern(pattern string) func() *regexp.Regexp {
 	const name = "(?:[\\w$]+|'_*'|\"_*\"|`_*`)"
-	return regexp.MustCompile(strings.NewReplacer(" ", " +", "~", " *", "<name>", name, "<host>", `(?:[\w$.]+|`+name+")").Replace(pattern))
+	expanded := strings.NewReplacer(" ", " +", "~", " *", "<name>", name, "<host>", `(?:[\w$.]+|`+name+")").Replace(pattern)
+	return sync.OnceValue(func() *regexp.Regexp { return regexp.MustCompile(expanded) }) // most processes never need it
 }
 
 var (
-	managesAccounts = compileSQLPattern(`^~(?:(?:(?:CREATE|CREATE OR REPLACE|ALTER|DROP|RENAME) (?:USER|ROLE)|GRANT|REVOKE|SET DEFAULT ROLE\b[^;\\=]*\b(?:FOR|TO))\b[^;\\=]*|` +
+	managesAccounts = lazySQLPattern(`^~(?:(?:(?:CREATE|CREATE OR REPLACE|ALTER|DROP|RENAME) (?:USER|ROLE)|GRANT|REVOKE|SET DEFAULT ROLE\b[^;\\=]*\b(?:FOR|TO))\b[^;\\=]*|` +
 		`SET PASSWORD FOR <name>(?:@<host>)?~=~(?:PASSWORD~\(~<name>~\)|<name>)|FLUSH (?:LOCAL |NO_WRITE_TO_BINLOG )?PRIVILEGES)~$`)
-	namesCaller    = compileSQLPattern(`\b(CURRENT_USER|CURRENT_ROLE|USER~\()|^~\w+ PROXY ON\b`)
-	createsAccount = compileSQLPattern(`^~CREATE (USER|ROLE)\b`)
-	changesAccount = compileSQLPattern(`\b(IDENTIFIED|REQUIRE|MAX_\w+ \d+)\b`)
-	grantsRole     = compileSQLPattern(`\bDEFAULT ROLE\b`)
-	grantsOn       = compileSQLPattern(`^~(?:GRANT|REVOKE)\b.*?\bON\b`)
-	grantTarget    = compileSQLPattern(`^~(?:(?:TABLE|FUNCTION|PROCEDURE) )?(?:(<name>|\*)~\.~)?(?:<name>|\*)~\b(TO|FROM)\b`)
-	grantsUsage    = compileSQLPattern(`^~GRANT USAGE ON~\*\.\*`)
-	grantOption    = compileSQLPattern(`\bGRANT OPTION\b`)
-	wordOrComma    = compileSQLPattern(`<name>|,`)
+	namesCaller    = lazySQLPattern(`\b(CURRENT_USER|CURRENT_ROLE|USER~\()|^~\w+ PROXY ON\b`)
+	createsAccount = lazySQLPattern(`^~CREATE (USER|ROLE)\b`)
+	changesAccount = lazySQLPattern(`\b(IDENTIFIED|REQUIRE|MAX_\w+ \d+)\b`)
+	grantsRole     = lazySQLPattern(`\bDEFAULT ROLE\b`)
+	grantsOn       = lazySQLPattern(`^~(?:GRANT|REVOKE)\b.*?\bON\b`)
+	grantTarget    = lazySQLPattern(`^~(?:(?:TABLE|FUNCTION|PROCEDURE) )?(?:(<name>|\*)~\.~)?(?:<name>|\*)~\b(TO|FROM)\b`)
+	grantsUsage    = lazySQLPattern(`^~GRANT USAGE ON~\*\.\*`)
+	grantOption    = lazySQLPattern(`\bGRANT OPTION\b`)
+	wordOrComma    = lazySQLPattern(`<name>|,`)
 
-	namesDefiner = compileSQLPattern(`^~(?:CREATE|ALTER) (?:OR REPLACE )?(?:ALGORITHM~=~\w+ )?DEFINER~=~((<name>)(?:~@(<host>)|\(\))?)`)
-	altersView   = compileSQLPattern(`^~ALTER (?:ALGORITHM~=~\w+ )?()(?:SQL SECURITY \w+ )?VIEW\b`)
+	namesDefiner = lazySQLPattern(`^~(?:CREATE|ALTER) (?:OR REPLACE )?(?:ALGORITHM~=~\w+ )?DEFINER~=~((<name>)(?:~@(<host>)|\(\))?)`)
+	altersView   = lazySQLPattern(`^~ALTER (?:ALGORITHM~=~\w+ )?()(?:SQL SECURITY \w+ )?VIEW\b`)
 )
 
 // mayRunAsAdmin reports whether a statement only manages accounts and their rights on database. It returns the names of the
 // users and roles that it changes or hands out, which must be that database's own.
 func (p piece) mayRunAsAdmin(database string) (changed []string, ok bool) {
-	if p.conditional || !managesAccounts.MatchString(p.bare) || namesCaller.MatchString(p.bare) {
+	if p.conditional || !managesAccounts().MatchString(p.bare) || namesCaller().MatchString(p.bare) {
 		return nil, false
 	}
-	if createsAccount.MatchString(p.bare) && !grantsRole.MatchString(p.bare) {
+	if createsAccount().MatchString(p.bare) && !grantsRole().MatchString(p.bare) {
 		return slices.DeleteFunc(p.users(0), func(user string) bool { return !isModuleAccount(user) }), true
 	}
-	on := len(grantsOn.FindString(p.bare))
+	on := len(grantsOn().FindString(p.bare))
 	if on == 0 {
 		return p.users(0), true
 	}
-	at := grantTarget.FindStringSubmatchIndex(p.bare[on:])
+	at := grantTarget().FindStringSubmatchIndex(p.bare[on:])
 	switch {
 	case at == nil:
 		return nil, false
-	case grantsUsage.MatchString(p.bare) && !grantOption.MatchString(p.bare):
+	case grantsUsage().MatchString(p.bare) && !grantOption().MatchString(p.bare):
 	case at[2] >= 0 && strings.NewReplacer(`\_`, "_", `\%`, "%").Replace(unquoted(p.text[on+at[2]:on+at[3]])) != database:
 		return nil, false
 	}
-	if grantees := on + at[4]; changesAccount.MatchString(p.bare[grantees:]) {
+	if grantees := on + at[4]; changesAccount().MatchString(p.bare[grantees:]) {
 		changed = p.users(grantees)
 	}
 	return changed, true
@@ -67,7 +69,7 @@ func (p piece) mayRunAsAdmin(database string) (changed []string, ok bool) {
 // users returns the words, starting at offset from, that are in a position where the syntax allows a user or role name.
 func (p piece) users(from int) (all []string) {
 	last := ""
-	for _, at := range wordOrComma.FindAllStringIndex(p.bare[from:], -1) {
+	for _, at := range wordOrComma().FindAllStringIndex(p.bare[from:], -1) {
 		if slices.Contains([]string{"USER", "ROLE", "EXISTS", "GRANT", "REVOKE", "TO", "FROM", "FOR", ","}, last) {
 			all = append(all, unquoted(p.text[from+at[0]:from+at[1]]))
 		}

@@ -115,12 +115,12 @@ func (s *packageSession) send(ctx context.Context, text io.Reader) error {
 	}
 }
 
-var setsVariable = compileSQLPattern(`^~SET (@@|SQL_MODE)`)
+var setsVariable = lazySQLPattern(`^~SET (@@|SQL_MODE)`)
 
 // route sends a statement to the account that must run it: the owner, the administrator or a helper account.
 func (s *packageSession) route(ctx context.Context, p piece, delimiter string) error {
 	changed, delegable := p.mayRunAsAdmin(s.database)
-	definer := namesDefiner.FindStringSubmatchIndex(p.bare)
+	definer := namesDefiner().FindStringSubmatchIndex(p.bare)
 	if s.accounts == nil && (len(changed) > 0 || definer != nil) {
 		found, err := s.owner.listAccounts(ctx, s.database)
 		if err != nil {
@@ -128,7 +128,7 @@ func (s *packageSession) route(ctx context.Context, p piece, delimiter string) e
 		}
 		s.accounts = &found
 	}
-	switch view := altersView.FindStringSubmatchIndex(p.bare); {
+	switch view := altersView().FindStringSubmatchIndex(p.bare); {
 	case delegable:
 		return s.manageAccounts(ctx, p, delimiter, changed)
 	case definer != nil:
@@ -140,7 +140,7 @@ func (s *packageSession) route(ctx context.Context, p piece, delimiter string) e
 			return s.createWithDefiner(ctx, p, delimiter)
 		}
 		p.text = p.text[:definer[2]] + "CURRENT_USER " + p.text[definer[3]:]
-	case setsVariable.MatchString(p.bare):
+	case setsVariable().MatchString(p.bare):
 		p.text = string(s.owner.is.rewriteDumpSettings([]byte(p.text)))
 	case view != nil: // the view would keep its old definer, which only an administrator may set
 		p.text = p.text[:view[2]] + "DEFINER = CURRENT_USER " + p.text[view[2]:]
@@ -180,7 +180,7 @@ func (s *packageSession) manageAccounts(ctx context.Context, p piece, delimiter 
 	s.accounts = nil
 	c := s.owner.administrator().client(s.database)
 	c.Stdin = strings.NewReader("SET sql_mode = '', " + lockTimeoutSetting + "; " + p.withoutComments())
-	if on := grantsOn.FindString(p.bare); on != "" && s.migrates {
+	if on := grantsOn().FindString(p.bare); on != "" && s.migrates {
 		return s.withGrantsOf(ctx, p.users(len(on)), func() error { return runner.Run(ctx, c) })
 	}
 	return runner.Run(ctx, c)

@@ -4,6 +4,7 @@ import (
 	"fmt"
 	"regexp"
 	"strings"
+	"sync"
 )
 
 // Ordinary packages have statements for which the server has no right narrower than a superuser's, such as CREATE
@@ -23,53 +24,54 @@ func (d delegate) quote(text string) string {
 	return tag + text + tag
 }
 
-// compileSQLPattern compiles a pattern for masked text. A space is any white space, and NAME a name, perhaps with its schema.
-func compileSQLPattern(pattern string) *regexp.Regexp {
-	return regexp.MustCompile("(?s)" + strings.NewReplacer(" ", `\s+`, "NAME", `[\w$%".]+`).Replace(pattern))
+// lazySQLPattern compiles a pattern for masked text. A space is any white space, and NAME a name, perhaps with its schema.
+func lazySQLPattern(pattern string) func() *regexp.Regexp {
+	expanded := "(?s)" + strings.NewReplacer(" ", `\s+`, "NAME", `[\w$%".]+`).Replace(pattern)
+	return sync.OnceValue(func() *regexp.Regexp { return regexp.MustCompile(expanded) }) // most processes never need it
 }
 
 const statementVerbsPattern = `(CREATE|ALTER|DROP|COMMENT|GRANT|REVOKE|SET|RESET|REASSIGN|DO|EXECUTE)\b`
 
 var (
-	inserts        = compileSQLPattern(`(?i)^\s*INSERT`)
-	statementStart = compileSQLPattern(`^\s*` + statementVerbsPattern)
-	blockStart     = compileSQLPattern(`(?:^|\b(?:BEGIN|THEN|ELSE|LOOP)\b)\s*` + statementVerbsPattern)
+	inserts        = lazySQLPattern(`(?i)^\s*INSERT`)
+	statementStart = lazySQLPattern(`^\s*` + statementVerbsPattern)
+	blockStart     = lazySQLPattern(`(?:^|\b(?:BEGIN|THEN|ELSE|LOOP)\b)\s*` + statementVerbsPattern)
 
 	// Local statements affect only this database. Shared ones may affect others, which the server then refuses.
-	localStatement = compileSQLPattern(`^((CREATE|ALTER|DROP|COMMENT ON) (EXTENSION|EVENT TRIGGER|PUBLICATION|CAST|OPERATOR (CLASS|FAMILY))\b|CREATE SERVER\b|` +
+	localStatement = lazySQLPattern(`^((CREATE|ALTER|DROP|COMMENT ON) (EXTENSION|EVENT TRIGGER|PUBLICATION|CAST|OPERATOR (CLASS|FAMILY))\b|CREATE SERVER\b|` +
 		`ALTER TABLE (IF EXISTS )?(ONLY )?NAME (EN|DIS)ABLE TRIGGER ALL\s*$|(RE)?SET (SESSION |LOCAL )?SESSION_REPLICATION_ROLE\b)`)
-	sharedStatement = compileSQLPattern(`^((CREATE|ALTER|DROP|COMMENT ON) (ROLE|USER|GROUP)|ALTER DATABASE|GRANT|REVOKE)\b`)
-	neverDelegated  = compileSQLPattern(`^(\w+ USER MAPPING|ALTER (TABLESPACE|SUBSCRIPTION|FOREIGN DATA)|(GRANT|REVOKE)\b.*\bON PARAMETER NAME(\s*,\s*NAME)* (TO|FROM))\b`)
-	makesObjects    = compileSQLPattern(`^CREATE (EXTENSION|SERVER)\b|\bOWNER TO\b`)
+	sharedStatement = lazySQLPattern(`^((CREATE|ALTER|DROP|COMMENT ON) (ROLE|USER|GROUP)|ALTER DATABASE|GRANT|REVOKE)\b`)
+	neverDelegated  = lazySQLPattern(`^(\w+ USER MAPPING|ALTER (TABLESPACE|SUBSCRIPTION|FOREIGN DATA)|(GRANT|REVOKE)\b.*\bON PARAMETER NAME(\s*,\s*NAME)* (TO|FROM))\b`)
+	makesObjects    = lazySQLPattern(`^CREATE (EXTENSION|SERVER)\b|\bOWNER TO\b`)
 
-	changesOwner   = compileSQLPattern(`^ALTER [^,(]*(?:\([^()]*\))?\s*\bOWNER TO (NAME)\s*$`)
-	actsAsRole     = compileSQLPattern(`^(?:SET (?:SESSION |LOCAL )?ROLE(?: TO|\s*=)?|CREATE SCHEMA\b.*?\bAUTHORIZATION|ALTER DEFAULT PRIVILEGES\b.*?\bFOR (?:ROLE|USER)) (NAME|'_*')`)
-	actsAsUser     = compileSQLPattern(`^(?:RE)?SET (?:LOCAL )?(SESSION AUTHORIZATION)\b`)
-	noRole         = compileSQLPattern(`^(NONE|DEFAULT|CURRENT_USER|CURRENT_ROLE|SESSION_USER)$`)
-	namesRoles     = compileSQLPattern(`^(?:DROP|REASSIGN) OWNED BY (NAME)`)
-	changesRoutine = compileSQLPattern(`^(?:CREATE OR REPLACE|ALTER|COMMENT ON) (?:FUNCTION|PROCEDURE|ROUTINE) (NAME)`)
-	doBlock        = compileSQLPattern(`^DO\s*(?:LANGUAGE (?:PLPGSQL|'_{7}')\s*)?(\$_*\$)\s*(?:LANGUAGE (?:PLPGSQL|'_{7}')\s*)?$`)
-	maskedLiteral  = compileSQLPattern(`'_*'|\$_*\$`)
+	changesOwner   = lazySQLPattern(`^ALTER [^,(]*(?:\([^()]*\))?\s*\bOWNER TO (NAME)\s*$`)
+	actsAsRole     = lazySQLPattern(`^(?:SET (?:SESSION |LOCAL )?ROLE(?: TO|\s*=)?|CREATE SCHEMA\b.*?\bAUTHORIZATION|ALTER DEFAULT PRIVILEGES\b.*?\bFOR (?:ROLE|USER)) (NAME|'_*')`)
+	actsAsUser     = lazySQLPattern(`^(?:RE)?SET (?:LOCAL )?(SESSION AUTHORIZATION)\b`)
+	noRole         = lazySQLPattern(`^(NONE|DEFAULT|CURRENT_USER|CURRENT_ROLE|SESSION_USER)$`)
+	namesRoles     = lazySQLPattern(`^(?:DROP|REASSIGN) OWNED BY (NAME)`)
+	changesRoutine = lazySQLPattern(`^(?:CREATE OR REPLACE|ALTER|COMMENT ON) (?:FUNCTION|PROCEDURE|ROUTINE) (NAME)`)
+	doBlock        = lazySQLPattern(`^DO\s*(?:LANGUAGE (?:PLPGSQL|'_{7}')\s*)?(\$_*\$)\s*(?:LANGUAGE (?:PLPGSQL|'_{7}')\s*)?$`)
+	maskedLiteral  = lazySQLPattern(`'_*'|\$_*\$`)
 )
 
 // rewrite returns the query with each statement that needs superuser rights replaced by a call to a function of package.sql.
 func (d delegate) rewrite(query string) string {
-	if inserts.MatchString(query) || !statementStart.MatchString(maskQuotesAndComments(query)) { // most of a dump is INSERTs
+	if inserts().MatchString(query) || !statementStart().MatchString(maskQuotesAndComments(query)) { // most of a dump is INSERTs
 		return query
 	}
-	return eachStatement(query, statementStart, func(text, bare string) string {
-		if at := doBlock.FindStringSubmatchIndex(bare); at != nil {
+	return eachStatement(query, statementStart(), func(text, bare string) string {
+		if at := doBlock().FindStringSubmatchIndex(bare); at != nil {
 			from, to := inQuotes(text, at[2], at[3])
-			return text[:from] + eachStatement(text[from:to], blockStart, d.delegateInBlock) + text[to:]
+			return text[:from] + eachStatement(text[from:to], blockStart(), d.delegateInBlock) + text[to:]
 		}
-		if at := actsAsUser.FindStringSubmatchIndex(bare); at != nil {
+		if at := actsAsUser().FindStringSubmatchIndex(bare); at != nil {
 			role := "ROLE"
 			if strings.HasPrefix(bare, "SET") {
 				role += " TO"
 			}
 			text, bare = text[:at[2]]+role+text[at[3]:], bare[:at[2]]+role+bare[at[3]:]
 		}
-		if at := changesRoutine.FindStringSubmatchIndex(bare); at != nil && !changesOwner.MatchString(bare) {
+		if at := changesRoutine().FindStringSubmatchIndex(bare); at != nil && !changesOwner().MatchString(bare) {
 			return "SELECT " + d.call("take", d.quote(text[at[2]:at[3]])) + ";\n" + text
 		}
 		if helped := d.delegateStatement(text, bare); helped != text {
@@ -88,18 +90,18 @@ func (d delegate) delegateStatement(text, bare string) string {
 		}
 		return fmt.Sprintf("pg_catalog.concat(%s, %s, %s)", d.quote(text[:at[2]]), d.call("role", d.quote(role)), d.quote(text[at[3]:]))
 	}
-	if at := actsAsRole.FindStringSubmatchIndex(bare); at != nil && !noRole.MatchString(bare[at[2]:at[3]]) {
+	if at := actsAsRole().FindStringSubmatchIndex(bare); at != nil && !noRole().MatchString(bare[at[2]:at[3]]) {
 		return "EXECUTE " + withRole(at)
 	}
-	if at := namesRoles.FindStringSubmatchIndex(bare); at != nil && !noRole.MatchString(bare[at[2]:at[3]]) {
+	if at := namesRoles().FindStringSubmatchIndex(bare); at != nil && !noRole().MatchString(bare[at[2]:at[3]]) {
 		return "PERFORM " + d.call("role", d.quote(text[at[2]:at[3]])) + "; " + text
 	}
 	function := privilegedFunctionFor(bare)
 	if function == "" {
 		return text
 	}
-	if at := changesOwner.FindStringSubmatchIndex(bare); at != nil && !localStatement.MatchString(bare) {
-		if noRole.MatchString(bare[at[2]:at[3]]) {
+	if at := changesOwner().FindStringSubmatchIndex(bare); at != nil && !localStatement().MatchString(bare) {
+		if noRole().MatchString(bare[at[2]:at[3]]) {
 			return text
 		}
 		return "PERFORM " + d.call(function, withRole(at))
@@ -113,7 +115,7 @@ func (d delegate) delegateInBlock(text, bare string) string {
 		return d.delegateStatement(text, bare)
 	}
 	var pieces []string
-	for _, at := range maskedLiteral.FindAllStringIndex(bare, -1) {
+	for _, at := range maskedLiteral().FindAllStringIndex(bare, -1) {
 		from, to := inQuotes(text, at[0], at[1])
 		pieces = append(pieces, text[from:to])
 	}
@@ -126,7 +128,7 @@ func (d delegate) delegateInBlock(text, bare string) string {
 
 func (d delegate) perform(function, expression, bare string) string {
 	calls := "PERFORM " + d.call(function, expression)
-	if makesObjects.MatchString(bare) {
+	if makesObjects().MatchString(bare) {
 		calls += "; PERFORM " + d.call("take")
 	}
 	return calls
@@ -135,10 +137,10 @@ func (d delegate) perform(function, expression, bare string) string {
 // privilegedFunctionFor names the function of package.sql that runs a statement; "" if the owner does.
 func privilegedFunctionFor(bare string) string {
 	switch {
-	case neverDelegated.MatchString(bare):
-	case sharedStatement.MatchString(bare):
+	case neverDelegated().MatchString(bare):
+	case sharedStatement().MatchString(bare):
 		return "guard"
-	case localStatement.MatchString(bare), changesOwner.MatchString(bare):
+	case localStatement().MatchString(bare), changesOwner().MatchString(bare):
 		return "run"
 	}
 	return ""
