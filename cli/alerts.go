@@ -134,7 +134,6 @@ func printAlertTests(c *console, results []api.AlertTest) error {
 	return &api.Error{Code: api.CodeFailed, Message: oneLine(strings.Join(failures, "; "))}
 }
 
-// alertTimingSetting is one field of api.AlertTiming, with its name and description for the command line.
 type alertTimingSetting struct {
 	name    string
 	value   *time.Duration

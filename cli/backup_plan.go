@@ -12,7 +12,6 @@ import (
 	"github.com/isonomia-mesh/isonomia/node/api"
 )
 
-// remoteConfirmFlags holds --yes and --dry-run for commands that can discard data on a backup remote.
 type remoteConfirmFlags struct{ yes, dryRun bool }
 
 func (f *remoteConfirmFlags) register(cmd *cobra.Command) {

@@ -103,7 +103,6 @@ func isFlag(word string) bool { return len(word) > 1 && word[0] == '-' }
 
 func isLongFlag(word string) bool { return strings.HasPrefix(word, "--") }
 
-// areAllFlags reports whether args has only known flags and their values.
 func areAllFlags(known *pflag.FlagSet, args []string) bool {
 	_, rest, _ := takeFlags(known, args, func(*pflag.Flag, []string) bool { return true })
 	return len(rest) == 0

@@ -23,7 +23,6 @@ type editedFiles struct {
 	Pending []string `json:"pending_edits,omitempty"`
 }
 
-// editState is what an operation knows of the edits of mounted directories.
 type editState struct {
 	editedFiles
 	accepted []compose.Edit // and not copied yet

@@ -54,7 +54,6 @@ func newConfigShowCommand(c *console) *cobra.Command {
 	return cmd
 }
 
-// deployedFiles is the output of "config show": the files of a deployed model, and the Compose files from which it was generated.
 type deployedFiles struct {
 	api.Model
 	ComposeFiles map[string]string `json:"compose_files,omitempty"`

@@ -14,7 +14,6 @@ import (
 
 func locationOfCopy(x api.DataCopy) string { return cmp.Or(x.Node, "remote "+x.Remote) }
 
-// ageOfCopy describes the age of the data in a copy, such as "current" or "5m old".
 func ageOfCopy(x api.DataCopy, now time.Time) string {
 	switch {
 	case x.Current:

@@ -11,7 +11,6 @@ import (
 	"github.com/isonomia-mesh/isonomia/node/client"
 )
 
-// pullMode is the value of --pull.
 type pullMode string
 
 const (

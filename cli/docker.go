@@ -79,7 +79,6 @@ func (c *console) systemOfComposeProject(cmd *cobra.Command, args []string) stri
 	return name
 }
 
-// projectDir returns the directory of the project on which a Docker-style command, such as up or ps, works.
 func (c *console) projectDir() string { return cmp.Or(c.compose.parentDir, c.dir, ".") }
 
 // findParentProject searches the parent directories for a Compose file, as Docker does, unless the flags or the current directory select a project.
@@ -109,7 +108,6 @@ func isProgram(in api.Instance) bool {
 	return in.Container != types.Volume && in.Container != types.Package && in.Container != types.Mirror
 }
 
-// outputFormat is the value of Docker's --format.
 type outputFormat string
 
 const (

@@ -18,14 +18,12 @@ import (
 	"github.com/isonomia-mesh/isonomia/node/client"
 )
 
-// imageBuild is a service's image that is built on this machine.
 type imageBuild struct {
 	svc   *config.Service
 	pkg   *config.Package
 	build *compose.Build
 }
 
-// imageBuilds returns the images to build: those of a Compose project's build sections, or the Dockerfiles that an HCL model names as images.
 func (op *operation) imageBuilds(m *client.Model) (all []imageBuild) {
 	for _, svc := range m.Config.Services {
 		for i, pkg := range svc.Packages {

@@ -9,7 +9,6 @@ import (
 	"github.com/isonomia-mesh/isonomia/internal/durable"
 )
 
-// isSpecialFile reports whether path is a device, a pipe or another file that is neither regular nor a directory.
 func isSpecialFile(path string) bool {
 	info, err := os.Stat(path)
 	return err == nil && !info.Mode().IsRegular() && !info.IsDir()

@@ -122,7 +122,6 @@ func renderOverview(all api.Overview, now time.Time, p painter, width int) strin
 	return head + renderProblems(all.Problems, "", now, p, width)
 }
 
-// systemSummary returns a system's name, generation, progress and number of problems.
 func systemSummary(s api.Status, problems []api.Problem, p painter) string {
 	line := "System " + p.bold(oneLine(s.System)) + ": generation " + strconv.FormatUint(s.Generation, 10) + ", "
 	if counted := problemCount(problems, p); counted != "" {

@@ -50,7 +50,6 @@ func newPullCommand(c *console) *cobra.Command {
 	return cmd
 }
 
-// pulledImage is an image that pull has fetched for a service.
 type pulledImage struct {
 	api.ImageVersion
 	Service string `json:"service"`

@@ -108,7 +108,6 @@ func newReceiverChangeCommand(c *console, verb, short string, change func(*api.C
 	return cmd
 }
 
-// receiverFiles holds the paths of the files with an alert receiver's URL, secret and CA certificate.
 type receiverFiles struct{ url, secret, ca string }
 
 func newReceiverAddCommand(c *console) *cobra.Command {

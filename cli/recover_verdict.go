@@ -25,7 +25,6 @@ const (
 	recoveryPollInterval = 500 * time.Millisecond
 )
 
-// predictedFailures returns the failures that the preview of a recovery already shows.
 func predictedFailures(systems []api.RecoveredSystem) (failures []string) {
 	for _, sys := range systems {
 		failures = append(failures, predictedSystemFailures(sys)...)

@@ -1,8 +1,11 @@
 package cli
 
 import (
+	"strings"
 	"testing"
 	"time"
+
+	"github.com/spf13/cobra"
 )
 
 func TestAgesAndRates(t *testing.T) {
@@ -30,4 +33,10 @@ func FuzzAgesAndRates(f *testing.F) {
 			t.Errorf("%q gives %v and %d", text, age, rate)
 		}
 	})
+}
+
+func TestSurplusURLIsNotEchoed(t *testing.T) {
+	if err := between(0, 0)(&cobra.Command{}, []string{"sftp://me:hunter2@nas/b"}); err == nil || strings.Contains(err.Error(), "hunter2") {
+		t.Error(err)
+	}
 }

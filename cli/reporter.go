@@ -26,7 +26,6 @@ func (c *console) notesOnlyProgress() client.Progress {
 	return client.Progress{Note: func(text string) { c.sayf("%s", text) }}
 }
 
-// uploadProgress returns callbacks that show an upload's notes, build output and progress bars on a display.
 func (c *console) uploadProgress(show progress.Display) client.Progress {
 	var bar progress.Meter
 	return client.Progress{

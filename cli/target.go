@@ -17,7 +17,6 @@ func (c *console) contextInUse() string {
 	return name
 }
 
-// describeCluster names the context or node to which a connected command sends its requests.
 func (c *console) describeCluster() string {
 	if name := c.contextInUse(); name != "" {
 		return "context " + name
@@ -25,7 +24,6 @@ func (c *console) describeCluster() string {
 	return "node " + c.connected.API.Socket()
 }
 
-// describeTarget names the cluster and system that a connected command works on, as in "Context prod, system shop".
 func (c *console) describeTarget() string {
 	text := c.describeCluster()
 	if c.chosenSystem != nil {
@@ -34,7 +32,6 @@ func (c *console) describeTarget() string {
 	return oneLine(strings.ToUpper(text[:1]) + text[1:])
 }
 
-// prefixWithTarget puts the command's cluster and system before a confirmation question.
 func (c *console) prefixWithTarget(question string) string {
 	if c.connected == nil {
 		return question

@@ -14,7 +14,6 @@ const defaultTerminal = ""
 // enableEscapes does nothing on Unix, where terminals always interpret escape sequences.
 func enableEscapes() (restore func()) { return func() {} }
 
-// resizes returns a channel that receives a value whenever the terminal's size may have changed.
 func resizes() (changed <-chan os.Signal, stop func()) {
 	signals := make(chan os.Signal, 1)
 	signal.Notify(signals, syscall.SIGWINCH)

@@ -177,7 +177,6 @@ func takeOverRequests(ctx context.Context, client *api.Client, system string, fo
 	return each, nil
 }
 
-// sortByServiceOrder sorts answers in the order in which the command line named their services.
 func sortByServiceOrder[A any](services []string, answers []A, service func(A) string) []A {
 	slices.SortStableFunc(answers, func(a, b A) int { return slices.Index(services, service(a)) - slices.Index(services, service(b)) })
 	return answers

@@ -23,7 +23,6 @@ const (
 	notMeasuredText = "-"
 )
 
-// topView holds the flags that select and sort the tables of "isonomia top".
 type topView struct {
 	only   string // topServices, topNodes, or "" for both
 	system string
@@ -115,7 +114,6 @@ func stackTables(height int, tables ...string) string {
 	return firstLines(all, height)
 }
 
-// firstLines shortens a text to n lines, of which the last says how many lines were omitted.
 func firstLines(text string, n int) string {
 	lines := slices.Collect(strings.Lines(text))
 	if n = max(n, 1); len(lines) <= n {

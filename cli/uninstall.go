@@ -55,7 +55,6 @@ func (u *uninstallCommand) run(ctx context.Context, args []string) (err error) {
 	return u.ssh.printReport(u.console, report, err, "uninstalled.")
 }
 
-// confirmRemoval describes what the uninstallation will do, and asks for confirmation.
 func (u *uninstallCommand) confirmRemoval(ctx context.Context, r provision.Removal) (err error) {
 	node, dir := oneLine(r.Node), oneLine(r.Dir)
 	if r.Leaves {

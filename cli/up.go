@@ -75,7 +75,6 @@ func (op *operation) checkNoDataAtStake() error {
 	return usagef("add --yes to go ahead without being asked for confirmation", "%s, and there is no terminal to ask on", what)
 }
 
-// dependentsByService returns, for each service of a model, the services that wait for it to start.
 func dependentsByService(m *config.Model) map[string][]string {
 	dependents := map[string][]string{}
 	for _, svc := range m.Services {

@@ -8,7 +8,6 @@ import (
 	"github.com/isonomia-mesh/isonomia/node/api"
 )
 
-// verifiedCell shows the result of a snapshot's test restore, and its duration if it passed.
 func verifiedCell(s api.Snapshot, p painter) cell {
 	switch v := s.Verification; {
 	case v.Verdict == api.VerdictVerified:
@@ -37,7 +36,6 @@ func verificationNotes(list []api.Snapshot) string {
 	return notes.String()
 }
 
-// restoreTally counts the results of the test restores that "check --restore" ran.
 type restoreTally struct{ verified, bad, untried, unverifiable int }
 
 func tallyRestores(nodes []api.NodeCheck) (t restoreTally) {

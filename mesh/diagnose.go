@@ -24,7 +24,6 @@ func (e *reachError) Unwrap() error { return e.err }
 // Hint returns advice for the user after an error from Join or Call, or "" if the cause is unknown.
 func Hint(err error) string { return strings.Join(unique(collectHints(err)), " ") }
 
-// collectHints returns a hint for each address that was tried.
 func collectHints(err error) (list []string) {
 	switch e := err.(type) { //nolint:errorlint // errors.As would find only the first
 	case *reachError:

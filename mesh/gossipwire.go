@@ -70,7 +70,6 @@ type wireSerfState struct {
 	StatusLTimes strictMsgpackMap
 }
 
-// checkDatagram validates a decrypted gossip datagram.
 func checkDatagram(b []byte) error {
 	if len(b) >= checksumHeaderSize && gossipMessageType(b[0]) == msgChecksum {
 		b = b[checksumHeaderSize:]
@@ -125,7 +124,6 @@ func checkCompound(count int, b []byte) error {
 	return nil
 }
 
-// checkStreamMessage validates a decrypted gossip request or response from a stream.
 func checkStreamMessage(b []byte) error {
 	if len(b) < 2 {
 		return errGossipTruncated

@@ -92,7 +92,6 @@ func (g *gossipValidator) readFrame(r io.Reader) ([]byte, error) {
 	return frame.Bytes(), nil
 }
 
-// validatedGossipStream is a connection whose Read returns only gossip messages that have passed validation.
 type validatedGossipStream struct {
 	net.Conn
 	guard     *gossipValidator

@@ -23,7 +23,6 @@ const (
 	passageQueueLength      = 128  // packets queued for a manager; further packets are dropped
 )
 
-// passageTarget is a manager to which a worker forwards a user's packets.
 type passageTarget struct {
 	id    string
 	short shortID
@@ -47,7 +46,6 @@ func (p *passage) findTarget(match func(passageTarget) bool) (passageTarget, boo
 	return passageTarget{}, false
 }
 
-// passageSet is the set of a worker's open user tunnels.
 type passageSet struct {
 	mu   sync.RWMutex // guards open
 	open map[shortID]*passage

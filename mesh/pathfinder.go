@@ -35,13 +35,11 @@ type pathProbeState struct {
 	search    *pathSearch    // the search in progress, if any
 }
 
-// pathSearch is a running search for a working network path to one node.
 type pathSearch struct {
 	done  chan struct{}
 	found bool // valid once done is closed
 }
 
-// startPathSearch starts a search for a working path to p, or returns the search in progress.
 func (ps *pathRouter) startPathSearch(p *peer) *pathSearch {
 	ps.mu.Lock()
 	defer ps.mu.Unlock()
@@ -92,7 +90,6 @@ func (f pathProbeState) shouldPing(round int, alive bool, now int64) bool {
 	return alive || round == 1 && (rested || f.lastRelay != nil)
 }
 
-// pongTimeout returns how long to wait for a pong on a path with the given round trip.
 func pongTimeout(rtt time.Duration) time.Duration {
 	return min(max(rtt*5/4, minPongTimeout), maxPongTimeout)
 }
@@ -285,7 +282,6 @@ func (ps *pathRouter) undivertLocked(p *peer) {
 // remoteAddr returns the address to which QUIC currently sends the link's packets. On the accepting side, it changes when the peer's address does.
 func (l *link) remoteAddr() netip.AddrPort { return addrPortOf(l.qc.RemoteAddr()) }
 
-// monitorPaths starts a path search for links that get no answers, and refreshes relayed paths, until ctx ends.
 func (ps *pathRouter) monitorPaths(ctx context.Context) {
 	t := time.NewTicker(pathCheckInterval)
 	defer t.Stop()

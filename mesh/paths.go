@@ -32,7 +32,6 @@ type pathRouter struct {
 	diverted map[netip.AddrPort]*peer // addresses that links still send to, but that are no longer their node's path
 }
 
-// receivedEnvelope is an envelope whose MAC has been verified.
 type receivedEnvelope struct {
 	hop         envelopeHop
 	sender, far *peer

@@ -35,7 +35,6 @@ func newSample(now time.Time, rtt time.Duration, clock []byte) Sample {
 	return s
 }
 
-// isClockSteady reports whether the local wall clock has not jumped since the sample was taken.
 func (s Sample) isClockSteady(now time.Time) bool {
 	return (now.Round(0).Sub(s.at) - now.Sub(s.at)).Abs() < clockJumpThreshold
 }

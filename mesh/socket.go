@@ -32,7 +32,6 @@ func addrPortOf(a net.Addr) netip.AddrPort {
 	return plain(u.AddrPort())
 }
 
-// isPastHandshake reports whether the packet belongs to a QUIC connection that has completed its handshake.
 func isPastHandshake(packet []byte) bool { return len(packet) > 0 && packet[0]&0xc0 == 0x40 }
 
 // routingSocket sits between QUIC and the UDP socket. It sends each packet on its node's current path, and unwraps relayed packets, so that a

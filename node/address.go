@@ -83,7 +83,6 @@ func lookupHost(ctx context.Context, addr string) []netip.Addr {
 	return ips
 }
 
-// addressWatch tracks this node's IP addresses as the machine's interfaces change.
 type addressWatch struct {
 	cfg     Config
 	now     atomic.Pointer[hostPair]
@@ -209,7 +208,6 @@ func (n *Node) emitAddressEvent(format string, args ...any) {
 	n.emit(api.Event{Kind: "address", Message: message})
 }
 
-// isAlone reports whether self is the only node of the cluster.
 func isAlone(s *state.State, self string) bool {
 	for id, node := range s.Nodes.All() {
 		if id != self && !node.Left && !node.Removed {

@@ -5,7 +5,6 @@ import (
 	"github.com/isonomia-mesh/isonomia/raftfsm"
 )
 
-// minVotersForFaultTolerance is the smallest number of voters with which a cluster survives the loss of one.
 const minVotersForFaultTolerance = 3
 
 // votersComplete is false while the third manager has joined but is not yet a voter. Once that node answers, users expect the cluster to survive a

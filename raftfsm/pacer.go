@@ -2,6 +2,8 @@ package raftfsm
 
 import (
 	"cmp"
+	"errors"
+	"reflect"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -30,7 +32,6 @@ type timeoutTuner struct {
 	instability instabilityTracker
 }
 
-// start begins to manage the timeouts of r, which was started with config.
 func (p *timeoutTuner) start(r *raft.Raft, config raft.Config) {
 	live, err := liveConfig(r)
 	if err != nil {
@@ -206,4 +207,22 @@ func (n *Node) voters() []string {
 // isSoleVoter reports whether this server is the only voter, and so a majority by itself.
 func (n *Node) isSoleVoter() bool {
 	return n.running.Load() != nil && majority(n.configuration(), func(id string) bool { return id == n.cfg.ID })
+}
+
+var errRaftConfigFieldMissing = errors.New("cannot find the internal configuration field in this version of hashicorp/raft")
+
+// liveConfig returns the private field from which a running raft loads its raft.Config at each use.
+//
+// raft.ReloadConfig writes the same field, but cannot change the leader lease, and refuses a heartbeat timeout below it. With it, a cluster tuned to
+// fail over in half a second could never keep a leader across round trips of 250 ms. Safety does not depend on these timeouts: see provenState.
+func liveConfig(r *raft.Raft) (*atomic.Value, error) {
+	field := reflect.ValueOf(r).Elem().FieldByName("conf")
+	if !field.IsValid() || field.Type() != reflect.TypeFor[atomic.Value]() {
+		return nil, errRaftConfigFieldMissing
+	}
+	live := (*atomic.Value)(field.Addr().UnsafePointer())
+	if _, ok := live.Load().(raft.Config); !ok {
+		return nil, errRaftConfigFieldMissing
+	}
+	return live, nil
 }

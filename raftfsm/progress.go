@@ -11,7 +11,6 @@ import (
 // minBytesPerTimeout is how much data a transfer must move within one timeout to count as making progress.
 const minBytesPerTimeout = 16 << 10
 
-// writeWithDeadlineRenewal writes b in pieces, and calls renew before each piece to extend the deadline.
 func writeWithDeadlineRenewal(w io.Writer, b []byte, renew func()) (written int, err error) {
 	for piece := range slices.Chunk(b, minBytesPerTimeout) {
 		renew()
@@ -23,7 +22,6 @@ func writeWithDeadlineRenewal(w io.Writer, b []byte, renew func()) (written int,
 	return written, nil
 }
 
-// progressReader calls renew after each read that returns data, to extend a deadline.
 type progressReader struct {
 	io.Reader
 	renew func()

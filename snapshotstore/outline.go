@@ -24,7 +24,6 @@ type Outline struct {
 	missed    sync.Map   // IDs of the chunks that their files no longer contained when requested
 }
 
-// chunkLocation is the file, offset and length at which a chunk was found.
 type chunkLocation struct {
 	at, length uint64
 	path       int64 // offset of the file's path in Outline.paths

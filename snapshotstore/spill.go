@@ -9,7 +9,6 @@ import (
 	"github.com/isonomia-mesh/isonomia/snapshotstore/tree"
 )
 
-// spillBatchBytes limits the memory in which a Draft buffers chunks that do not fit into the store.
 const spillBatchBytes = 16 << 20
 
 // Spill says how a Draft sends away the chunks that do not fit into the store. They are buffered in memory until they fill a batch (parcel), which is

@@ -69,7 +69,6 @@ type chunkWindow struct {
 	passed       bool
 }
 
-// groupChunksIntoWindows splits the chunks that the store lacks into batches that are fetched together.
 func (st *snapshotStream) groupChunksIntoWindows(root ID) error {
 	w, size := &chunkWindow{}, uint64(0)
 	st.windows = []*chunkWindow{w}

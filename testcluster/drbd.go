@@ -20,7 +20,6 @@ func (c *Cluster) addFakeDRBD() {
 	}
 }
 
-// environment is that of the machine's agent and commands.
 func (m *machine) environment() []string {
 	if m.drbd == nil {
 		return agentEnv()

@@ -90,7 +90,6 @@ func (a *address) relayToContainer(to *containerTarget, client held, near net.Co
 	})
 }
 
-// countInboundConnections counts the open TCP connections that clients have made to any port of the container.
 func (c *containerTarget) countInboundConnections() (n int) {
 	c.Inside(func() {
 		for _, file := range listed("tcp") {

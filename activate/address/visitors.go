@@ -11,7 +11,6 @@ import (
 	"github.com/isonomia-mesh/isonomia/model/state"
 )
 
-// clientArrival describes a client, and the address of this machine that it has connected to.
 type clientArrival struct {
 	from netip.Addr
 	at   state.Endpoint

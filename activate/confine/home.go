@@ -10,7 +10,6 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// cgroupHome is the cgroup v2 below which a keeper creates its groups.
 type cgroupHome struct {
 	dir         string
 	controllers []string // the controllers that dir can enable for its children

@@ -30,7 +30,6 @@ func (a snapshotIdentity) same(b snapshotIdentity) bool {
 	return a.digest == b.digest || isHash && a.name == b.name
 }
 
-// identifySnapshot hashes the paths, contents and link targets of the snapshot in dir.
 func identifySnapshot(dir, name string) (snapshotIdentity, error) {
 	sum := sha256.New()
 	err := statedir.Walk(dir, func(e *statedir.Entry) error {

@@ -22,7 +22,6 @@ const (
 	minCheckInterval          = 50 * time.Millisecond
 )
 
-// memoryBudget is what the keeper last knew of the node's memory.
 type memoryBudget struct {
 	*confine.Budget // nil if the keeper cannot set limits, and only records OOM kills
 
@@ -62,7 +61,6 @@ func (b *memoryBudget) oomScoreForNewStart() int {
 	return max(b.lastSurvey().newScore, confine.Score(), 0)
 }
 
-// budgetLoop holds the variables that enforceMemoryBudget keeps between iterations.
 type budgetLoop struct {
 	memorySurvey
 	k *keeper

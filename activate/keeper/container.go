@@ -152,7 +152,6 @@ func (k *keeper) writeContainerHostsFile(in *instance) error {
 	return errors.Join(err, in.spec.Namespace.Run([]int{in.pid}, give))
 }
 
-// removeContainer releases the network, user id range and runtime bundle of a start that runs an image.
 func (k *keeper) removeContainer(in *instance) {
 	if in.spec.Root == nil || in.group == nil || !in.group.HoldsFamily() {
 		return

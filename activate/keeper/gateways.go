@@ -50,7 +50,6 @@ func (s Spec) usesHostGateway() bool {
 	return strings.Contains(s.Launch.Container.ExtraHosts, state.HostGateway+" ")
 }
 
-// logFor writes a line to the log of a running container.
 func (k *keeper) logFor(start, line string) {
 	k.mu.Lock()
 	in := k.instances[start]

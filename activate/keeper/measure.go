@@ -39,7 +39,6 @@ const (
 	foreignPIDCacheTime = 10 * time.Minute
 )
 
-// meter is what the keeper remembers between measurements.
 type meter struct {
 	endedMu sync.Mutex
 	ended   []Measurement
@@ -106,7 +105,6 @@ func (k *keeper) measure() []Measurement {
 	return append(all, k.meter.takeEnded()...)
 }
 
-// liveInstances returns the starts that may have processes.
 func (k *keeper) liveInstances() (live []*instance) {
 	k.mu.Lock()
 	defer k.mu.Unlock()

@@ -24,7 +24,6 @@ const (
 	maxTableBytes     = 32 << 20
 )
 
-// tablePart is one chunk of a JSON-encoded sockhook.Table, which may be too large for one request.
 type tablePart struct {
 	Offset int    `json:"offset"`
 	Data   []byte `json:"data"`

@@ -1,6 +1,7 @@
 package keeper
 
 import (
+	"context"
 	"fmt"
 	"io"
 	"net"
@@ -109,4 +110,19 @@ func TestProxyRunsOnDemand(t *testing.T) {
 
 	must(b.Shutdown(t.Context(), 0))
 	b.await("the end of both", func() string { return alive(second) + alive(third) + strings.Join(handoff.Controls(b.dir), " ") })
+}
+
+func TestOnlyASilentProxyHangs(t *testing.T) {
+	t.Parallel()
+	dir := t.TempDir()
+	l, err := net.Listen("unix", filepath.Join(dir, "silent"))
+	testkit.Check(t, err)
+	defer l.Close()
+	for control, limit := range map[string]time.Duration{"silent": time.Minute, "missing": 50 * time.Millisecond} {
+		ctx, cancel := context.WithTimeout(t.Context(), limit)
+		if hangs := awaitHang(ctx, dir, control, time.Millisecond); hangs != (control == "silent") {
+			t.Errorf("with a %s socket, it hangs: %t", control, hangs)
+		}
+		cancel()
+	}
 }

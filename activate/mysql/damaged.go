@@ -78,7 +78,6 @@ func (c *component) dropDamaged(ctx context.Context) error {
 	return err
 }
 
-// damagedFilesDir returns the directory that keeps the files of the damaged database with the given suffix.
 func (c *component) damagedFilesDir(end string) string {
 	return strings.TrimSuffix(c.path, ".json") + end
 }
@@ -209,7 +208,6 @@ func (c *component) dropBroken(ctx context.Context, database string) (err error)
 	return err
 }
 
-// directory returns where the server has the files of the component's database.
 func (c *component) directory(ctx context.Context) (string, error) {
 	data, err := c.texts(ctx, "SELECT @@datadir;")
 	var name strings.Builder

@@ -56,7 +56,6 @@ func checkArchive(dir string, files []string, d *definitions, onto product) erro
 	return types.CheckLoad(from, onto.String())
 }
 
-// readHeadAndTail returns the start and the end of a file.
 func readHeadAndTail(path string) (head, tail string, err error) {
 	f, err := os.Open(path)
 	if err != nil {

@@ -193,7 +193,6 @@ func jsonNumber(token string) (sql string, parses bool) {
 	return token + "e0", len(token) <= exactDigits
 }
 
-// jsonTokens cuts a document into strings, signs, spaces and what lies between them.
 func jsonTokens(document string) iter.Seq[string] {
 	return func(yield func(string) bool) {
 		for rest := document; rest != ""; {

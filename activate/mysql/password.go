@@ -9,7 +9,6 @@ import (
 	"slices"
 )
 
-// nativePasswordHash returns the mysql_native_password hash of a password.
 func nativePasswordHash(password []byte) string {
 	once := sha1.Sum(password)
 	return fmt.Sprintf("*%X", sha1.Sum(once[:]))
@@ -20,7 +19,6 @@ const (
 	cryptSaltBytes = 20 // bytes; libraries for SHA-crypt cut a salt to 16
 )
 
-// cachingSHA2Hash returns a caching_sha2_password hash of a password.
 func cachingSHA2Hash(password []byte) string {
 	salt := rand.Text()[:cryptSaltBytes]
 	return fmt.Sprintf("$A$%03X$%s%s", cryptRounds/1000, salt, shaCrypt(password, []byte(salt)))

@@ -23,7 +23,6 @@ import (
 // payloadIdentity is equal for payloads with equal data. It adds the schema, because the facts omit the texts of views and routines.
 func payloadIdentity(p activate.Payload) string { return dbserver.Digest(p.Facts) + p.Schema }
 
-// readDefinitions returns a payload's definitions, for a database that will be called name.
 func readDefinitions(dir, name string) (*definitions, error) {
 	var d definitions
 	b, err := os.ReadFile(filepath.Join(dir, definitionsFile))
@@ -146,7 +145,6 @@ func (s server) relink(ctx context.Context, name string, statements []string) er
 	return s.run(ctx, name, strings.NewReader(script))
 }
 
-// autoIncrementPattern matches the next value of a table's AUTO_INCREMENT column.
 var autoIncrementPattern = regexp.MustCompile(`(\n\) ENGINE=\w+) AUTO_INCREMENT=\d+`)
 
 // digest returns a hash of all definitions, without counters and grants.

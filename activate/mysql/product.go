@@ -12,7 +12,6 @@ import (
 	"github.com/isonomia-mesh/isonomia/model/types"
 )
 
-// product is MariaDB or Oracle's MySQL, in one version.
 type product struct {
 	name    string // types.ProductMariaDB or types.ProductMySQL
 	version string // such as 8.4.2
@@ -52,7 +51,6 @@ func (p product) atLeast(major, minor int) bool {
 
 const productQuery = "SELECT JSON_ARRAY(VERSION(), 0 /*!80016 + @@partial_revokes */);\n"
 
-// parseProductRow reads the answer to productQuery.
 func parseProductRow(r dbserver.Row) product {
 	p := productOf(r.Text(0))
 	p.literalGrants = r.Text(1) == "1"

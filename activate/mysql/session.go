@@ -104,7 +104,6 @@ func (q *session) runScripts(scripts ...string) (answers []string) {
 
 func (q *session) text(script string) string { return strings.Join(q.runScripts(script), "") }
 
-// rows runs a script that prints JSON arrays.
 func (q *session) rows(script string) []dbserver.Row {
 	rows, err := dbserver.Rows(q.text(script))
 	q.fail(err)

@@ -123,7 +123,6 @@ func (ts tokens) namesTable(i int) bool {
 	return false
 }
 
-// replaceDefiner replaces the definer of a view or program.
 func replaceDefiner(create []byte, who string) []byte {
 	at := definerClause.FindIndex(create)
 	if at == nil {

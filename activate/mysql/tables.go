@@ -9,7 +9,6 @@ import (
 	"strings"
 )
 
-// table is a table or a sequence of a database.
 type table struct {
 	name      string
 	sequence  bool
@@ -49,7 +48,6 @@ func (q *session) names() (all []string) {
 	return all
 }
 
-// inListSQL returns an SQL condition: the column has one of the values.
 func inListSQL(column string, values []string) string {
 	list := []string{"NULL"}
 	for _, v := range values {

@@ -61,7 +61,6 @@ func dump(ctx context.Context, s server, name, dir string, large activate.FileSi
 	return p, fmt.Errorf("%w (all %d attempts failed): %w", activate.ErrBusy, maxAttempts, err)
 }
 
-// dumpResults holds what the dump's workers (pg_dump and the fingerprint query) have read.
 type dumpResults struct {
 	description *description
 	facts       map[string]string

@@ -54,7 +54,6 @@ var (
 	maskedLiteral  = lazySQLPattern(`'_*'|\$_*\$`)
 )
 
-// rewrite returns the query with each statement that needs superuser rights replaced by a call to a function of package.sql.
 func (d delegate) rewrite(query string) string {
 	if inserts().MatchString(query) || !statementStart().MatchString(maskQuotesAndComments(query)) { // most of a dump is INSERTs
 		return query

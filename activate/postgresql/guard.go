@@ -27,7 +27,6 @@ type guard struct {
 	released bool     // true once the locks of scopeDefinitions are released
 }
 
-// catalogObject is a row of a catalog.
 type catalogObject struct {
 	catalog  string
 	oid      int64

@@ -60,7 +60,6 @@ func (a *archive) localRoleName(role string) string {
 	return here
 }
 
-// ownerFor returns the role that gets the objects of a role of the source.
 func (a *archive) ownerFor(role string) string {
 	if a.mender.of.raw {
 		return a.rawDumpOwner()

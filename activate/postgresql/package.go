@@ -18,7 +18,6 @@ import (
 //go:embed package.sql
 var packageFunctions string
 
-// packageRunner runs the SQL files of a package.
 type packageRunner struct {
 	component
 	key delegate // if empty, the files run as the administrator

@@ -23,7 +23,6 @@ import (
 
 // A raw dump is one that a user has made with pg_dump. It has no description file, so the description is read from its statements.
 
-// maxRolesAndSettings bounds the roles, and the settings, that a raw dump may name.
 const maxRolesAndSettings = 1000
 
 // expandCustom turns a payload's dump in the custom format, if it has one, into a plain one. The caller then calls remove.
@@ -73,7 +72,6 @@ var (
 	securesRows     = regexp.MustCompile(`^ALTER TABLE \S+ ENABLE ROW LEVEL SECURITY;`)
 )
 
-// readRaw fills the description from the dump at path, if pg_dump has written that.
 func (d *description) readRaw(path string) error {
 	f, _, err := statedir.Open(path)
 	if err != nil {

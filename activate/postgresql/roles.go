@@ -106,7 +106,6 @@ func (d *description) rightsNotRestored(r role) (rights []string) {
 	return rights
 }
 
-// serverRole is a role that the server has.
 type serverRole struct {
 	super    bool
 	ours     bool // this service's databases use the role, or one of its groups
@@ -120,7 +119,6 @@ type serverRole struct {
 // shared reports whether a change of the role may affect other databases than this service's.
 func (r serverRole) shared() bool { return r.super || r.theirs || r.powerful && !r.ours }
 
-// serverRoles are a server's roles by name.
 type serverRoles struct {
 	major int
 	has   map[string]serverRole

@@ -15,7 +15,6 @@ import (
 	"github.com/isonomia-mesh/isonomia/model/state"
 )
 
-// bindsOf returns the mounts for an instance's volumes and mount blocks.
 func bindsOf(in activate.Instance, c image.Config) (all []confine.Bind) {
 	if in.Spec.StateAt != "" {
 		all = append(all, confine.Bind{From: in.StateDir, At: in.Spec.StateAt})
@@ -57,7 +56,6 @@ func packageLinksDir(in activate.Instance, m state.Bind) string {
 	return filepath.Join(workOf(in), "packages", m.Package)
 }
 
-// checkBinds returns an error if one of the instance's mounts would fail.
 func checkBinds(in activate.Instance, c image.Config) error {
 	for _, m := range in.Spec.Launch.Binds.List() {
 		if m.Package == "" {
@@ -76,7 +74,6 @@ func checkBinds(in activate.Instance, c image.Config) error {
 	return volumes.Check(volumes.Of(in.Spec.Launch, c.Volumes))
 }
 
-// prepareMountSources prepares the sources of the mount blocks.
 func prepareMountSources(in activate.Instance) (err error) {
 	linked := map[string]bool{}
 	for _, m := range in.Spec.Launch.Binds.List() {

@@ -45,7 +45,6 @@ func hostnameOf(in activate.Instance) string {
 	return cmp.Or(in.Spec.Launch.Container.Hostname, in.Service)
 }
 
-// containerUser looks up the user of a container in its image.
 func containerUser(in activate.Instance, c image.Config) (user keeper.User, home string, err error) {
 	files, err := filesOf(in)
 	if err != nil {
@@ -118,7 +117,6 @@ func chooseRuntime(ctx context.Context, in activate.Instance, c *keeper.Containe
 	}
 }
 
-// fileAndSecretDirs returns the directories with the instance's files and secrets.
 func fileAndSecretDirs(in activate.Instance) (dirs []string) {
 	if len(in.Spec.Files) > 0 {
 		dirs = append(dirs, in.FilesDir())
@@ -241,7 +239,6 @@ func (b Beside) runInContainer(ctx context.Context, container oci.Bundle, pid in
 	return container.Exec(ctx, e)
 }
 
-// probeContainer runs a health command in a container.
 func probeContainer(ctx context.Context, pid int, argv, env []string) error {
 	// The container has its own environment, which lacks only the addresses that a restore drill adds.
 	added := slices.DeleteFunc(slices.Clone(env), func(entry string) bool { return !strings.HasPrefix(entry, "ISONOMIA_ADDRESS_") })

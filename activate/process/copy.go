@@ -42,7 +42,6 @@ type Copy struct {
 	Owners bool
 }
 
-// copyJob holds the arguments that are passed to the copy helper process.
 type copyJob struct {
 	Copy
 	Dir, Home string

@@ -21,7 +21,6 @@ import (
 	"github.com/isonomia-mesh/isonomia/model/state"
 )
 
-// volume is one of an instance's volumes, with its location on this node.
 type volume struct {
 	state.Bind
 	stored firststart.Volume

@@ -21,7 +21,6 @@ const (
 	maxTotalConfigBytes = 4 << 20 // total size of all configuration files
 )
 
-// directive is one line of a Redis configuration file.
 type directive struct {
 	name string // in lower case
 	args []string
@@ -149,7 +148,6 @@ func readConfigFile(in activate.Instance, path string) (string, error) {
 	return string(b), err
 }
 
-// isWorldTraversable reports whether all users may traverse the directories above path.
 func isWorldTraversable(path string) bool {
 	dir := filepath.Dir(path)
 	fi, err := os.Lstat(dir)

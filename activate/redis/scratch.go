@@ -131,7 +131,6 @@ func (s scratchServer) connectWhenLoaded(ctx context.Context, socket string) (*c
 	}
 }
 
-// logTail keeps the end of a log.
 type logTail []byte
 
 func (l *logTail) Write(b []byte) (int, error) {
@@ -140,7 +139,6 @@ func (l *logTail) Write(b []byte) (int, error) {
 	return len(b), nil
 }
 
-// lastErrorsInLog returns the last errors of a server's log, each after ": ".
 func lastErrorsInLog(log string) string {
 	var all []string
 	for line := range strings.Lines(log) {

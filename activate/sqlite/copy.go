@@ -24,14 +24,12 @@ const (
 	maxOpenDatabases  = 256
 )
 
-// copyResult is the result of copyAll.
 type copyResult struct {
 	Facts   map[string]string // facts about the first (main) database
 	Damaged map[int]bool      // the other databases that are damaged, by index
 	Busy    string            // if set, the databases were locked, and no copy was made
 }
 
-// sourceDatabase is a database to copy.
 type sourceDatabase struct {
 	from, to string
 	main     bool

@@ -16,10 +16,8 @@ import (
 	"github.com/isonomia-mesh/isonomia/activate/statedir"
 )
 
-// sidecarSuffixPattern matches the endings of the files that SQLite itself keeps beside a database.
 var sidecarSuffixPattern = regexp.MustCompile(`-(journal|wal|shm|mj[0-9A-F]{9})$`)
 
-// isDatabaseOrSidecar reports whether a path is one of the databases, or a sidecar of one.
 func isDatabaseOrSidecar(databases map[string]bool, path string) bool {
 	return databases[path] || databases[sidecarSuffixPattern.ReplaceAllString(path, "")]
 }
@@ -178,5 +176,4 @@ func findOtherDatabases(dir string) (all []string, err error) {
 	return all, err
 }
 
-// sqliteFileMagic is how every database begins that has a page.
 const sqliteFileMagic = "SQLite format 3\x00"

@@ -119,3 +119,20 @@ func keepWriting(t *testing.T, in activate.Instance, first string, statements ..
 	t.Cleanup(stop)
 	return stop
 }
+
+// Release 1ccab31 made an empty file for a database without a package.
+func TestEmptyFileIsCopied(t *testing.T) {
+	from, to := filepath.Join(t.TempDir(), "from"), filepath.Join(t.TempDir(), "to")
+	testkit.Check(t, os.WriteFile(from, nil, 0o600))
+	if facts, err := backup(t.Context(), from, to); err != nil || facts["tables"] != "0" {
+		t.Errorf("%v, %v", facts, err)
+	}
+}
+
+func TestTruncatedIsRefused(t *testing.T) {
+	t.Parallel()
+	in, m := instance(t, "CREATE TABLE big AS SELECT randomblob(20000);"), New(t.TempDir())
+	testkit.Check(t, m.Create(t.Context(), in))
+
+	statetest.RefusesTruncated(t, m, in, file)
+}

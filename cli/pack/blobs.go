@@ -101,7 +101,6 @@ func (b *layerDownloader) create(d v1.Descriptor) (blobFile, error) {
 	return blobFile{f, true}, err
 }
 
-// open downloads a layer if needed, verifies its digest, and returns its content.
 func (b *layerDownloader) open(ctx context.Context, d v1.Descriptor) (io.ReadCloser, error) {
 	if d.Size < 0 || d.Size > maxBytes {
 		return nil, fmt.Errorf("the declared size is not between 0 and %d GiB", maxBytes>>30)
@@ -199,7 +198,6 @@ func (b *layerDownloader) request(ctx context.Context, d v1.Descriptor, offset i
 	return b.request(ctx, d, 0)
 }
 
-// isTemporary reports whether a download error is worth retrying: it is neither a refusal by the registry nor a local file error.
 func isTemporary(err error) bool {
 	var said *transport.Error
 	if errors.As(err, &said) {

@@ -9,7 +9,6 @@ import (
 	"path"
 )
 
-// layoutFS gives access to the files of an image saved as a directory or archive.
 type layoutFS interface {
 	fs.FS
 	io.Closer

@@ -13,7 +13,6 @@ import (
 // errRetryLater ends all attempts at a download, because the registry has asked for a longer pause than the caller can wait.
 var errRetryLater = errors.New("the registry asks to retry later")
 
-// statusError is the HTTP status code of a response that asked to retry later.
 type statusError int
 
 func (s statusError) Error() string { return fmt.Sprintf("%d %s", int(s), http.StatusText(int(s))) }
@@ -45,7 +44,6 @@ func (o retryAfterTransport) RoundTrip(req *http.Request) (*http.Response, error
 	}
 }
 
-// retryAfter returns the delay that a busy server requests in Retry-After, or 0 (RFC 9110, section 10.2.3).
 func retryAfter(resp *http.Response, now time.Time) time.Duration {
 	if resp.StatusCode != http.StatusTooManyRequests && resp.StatusCode != http.StatusServiceUnavailable {
 		return 0

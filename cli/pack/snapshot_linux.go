@@ -16,7 +16,6 @@ func makePipe(in *os.Root, name string) error {
 	return syscall.Mknodat(int(dir.Fd()), name, syscall.S_IFIFO|0o600, 0)
 }
 
-// userXattrPrefix begins the PAX record names of user extended attributes, which grant no privileges.
 const userXattrPrefix = "SCHILY.xattr.user."
 
 // setAttributes sets the user extended attributes of a file or directory, ignoring those that the file system rejects.

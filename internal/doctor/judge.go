@@ -195,7 +195,6 @@ func (j *checker) checkCluster(c Cluster) {
 	}
 }
 
-// withoutPath drops the name of a temporary file from an error.
 func withoutPath(err error) error {
 	if e, ok := errors.AsType[*fs.PathError](err); ok {
 		return e.Err

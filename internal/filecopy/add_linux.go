@@ -129,7 +129,6 @@ func setOwnerAndMode(f *os.File, h *tar.Header, bits fs.FileMode) error {
 	return f.Chmod(h.FileInfo().Mode() & bits)
 }
 
-// withOpen opens a directory.
 func withOpen(root *os.Root, dir string, use func(*os.File) error) error {
 	f, err := root.Open(dir)
 	if err != nil {

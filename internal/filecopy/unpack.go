@@ -50,7 +50,6 @@ func Unpack(r io.Reader, to Place, name string, warn func(string)) error {
 	return pathError(to.String(), to.writeFile(root, to.Path, first, in))
 }
 
-// treeUnpacker is a directory that is being unpacked.
 type treeUnpacker struct {
 	in   *tar.Reader
 	to   Place
@@ -86,7 +85,6 @@ func (t treeUnpacker) unpack(parent *os.Root, h *tar.Header) (err error) {
 	return nil
 }
 
-// locate returns the path in the tree for a name in the archive.
 func (t treeUnpacker) locate(entry string) (string, error) {
 	file, err := filepath.Rel(t.name, filepath.FromSlash(entry))
 	switch {

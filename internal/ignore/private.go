@@ -12,7 +12,6 @@ import (
 
 const maxPathsInWarning = 5 // paths in one warning
 
-// isPrivate reports whether a file of this name usually holds passwords or a repository's history.
 func isPrivate(name string) bool {
 	isExample := slices.Contains([]string{".example", ".sample", ".template", ".dist", ".tmpl"}, path.Ext(name))
 	return name == ".git" || name == ".env" || strings.HasPrefix(name, ".env.") && !isExample

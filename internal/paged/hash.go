@@ -65,7 +65,6 @@ func (b bucket) sharedBits() uint8          { return b.Page[2] }
 func (b bucket) bytesFromPair(i int) []byte { return b.Page[(i+1)*pairSize:] }
 func (b bucket) pairAt(i int) Pair          { return Pair(binary.LittleEndian.Uint64(b.bytesFromPair(i))) }
 
-// search returns the index of the first pair that is not less than p.
 func (b bucket) search(p Pair) int {
 	return sort.Search(b.length(), func(i int) bool { return b.pairAt(i) >= p })
 }

@@ -16,7 +16,6 @@ const (
 	providerICU  = "i"
 )
 
-// firstMajorWithCollationVersion is the first PostgreSQL version in which a database records the version of its collation.
 const firstMajorWithCollationVersion = 15
 
 // databaseCollationsQuery lists the databases in use, each with its collation's provider ("" if it sorts by code point). %s is replaced by an

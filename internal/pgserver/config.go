@@ -28,7 +28,6 @@ const (
 
 const alterSystemFile = "postgresql.auto.conf"
 
-// hbaConfig returns the content of pg_hba.conf, which admits the superuser only through the private socket.
 func (s Server) hbaConfig() string {
 	network := "host"
 	if s.requiresTLS() {

@@ -74,7 +74,6 @@ func (p Programs) linkedLibrarySuffix(prefix string) (rest string, linked bool) 
 	return "", false
 }
 
-// libcVersionCache caches the output of getconf by that program's modification time, which changes when the C library is upgraded.
 var libcVersionCache struct {
 	sync.Mutex
 	version string

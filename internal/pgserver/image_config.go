@@ -63,7 +63,6 @@ func (s Server) saveAlterSystemSettings() error {
 	return s.WriteData(savedAlterSystemFile, strings.TrimSpace(kept+"\n"+altered)+"\n")
 }
 
-// inheritedHBAConfig returns the content of pg_hba.conf for a server from an image: Isonomia's rules, followed by the image's own.
 func (s Server) inheritedHBAConfig() (string, error) {
 	own, err := s.readSmallFile(hbaFile)
 	if named := s.image.settings["hba_file"]; named != "" && path.Clean(named) != path.Join(s.image.DataDir, hbaFile) {

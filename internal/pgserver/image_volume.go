@@ -50,7 +50,6 @@ func isPostgresDataDir(dir string) bool {
 	return !errors.Is(err, fs.ErrNotExist)
 }
 
-// findDataDir returns the PostgreSQL data directory inside a snapshot, which for an image may be a snapshot of its whole volume.
 func (s Server) findDataDir(dir string) (string, error) {
 	if s.image == nil || isPostgresDataDir(dir) {
 		return dir, nil

@@ -33,7 +33,6 @@ func (m *Module) Prepare(ctx context.Context, in activate.Instance) error {
 // serverMessagePattern extracts a message from PostgreSQL's log output, without the location in the generated file.
 var serverMessagePattern = regexp.MustCompile(`(?m)(?:LOG|FATAL|DETAIL|HINT): +(.*?)(?: in file ".*)?$`)
 
-// checkSettings validates the configuration by having PostgreSQL read it in a temporary directory.
 func (s Server) checkSettings(ctx context.Context) error {
 	dir, err := os.MkdirTemp("", "isonomia-postgresql-")
 	if err != nil {

@@ -13,7 +13,6 @@ import (
 	"github.com/isonomia-mesh/isonomia/model/types"
 )
 
-// bulkWorkTimeout is the timeout for a program that reads or writes all of a server's data.
 const bulkWorkTimeout = 24 * time.Hour
 
 // Server gives access to a PostgreSQL server's directory and programs on this node, whether or not the server is running.
@@ -61,7 +60,6 @@ func (s Server) WithMajor(ctx context.Context, major int) (_ Server, err error) 
 	return s, err
 }
 
-// program returns the path of one of PostgreSQL's programs.
 func (s Server) program(name string) string {
 	if s.image != nil {
 		if found, err := s.image.Find(filepath.Join(s.Bin, name)); err == nil {

@@ -242,7 +242,6 @@ var standbyMinimumSettings = map[string]struct{ label, standard string }{
 	"max_locks_per_transaction": {"max_locks_per_xact", "64"},
 }
 
-// raisedLimitArguments returns command-line arguments that raise the standby's limits to the primary's, where the model has lowered them.
 func (s Standby) raisedLimitArguments(ctx context.Context) (args []string, err error) {
 	fields, err := s.controlFields(ctx)
 	all, settingsErr := s.settings(nil)
@@ -274,7 +273,6 @@ func (l Layout) Replay(ctx context.Context) (engine.Replay, error) {
 		Position: parsePosition(row[3]), Redo: parsePosition(row[4])}, nil
 }
 
-// lastReplayedCommitTime returns the time of the newest commit that the standby has replayed, or zero if it is unknown.
 func (l Layout) lastReplayedCommitTime(ctx context.Context) time.Time {
 	rows, err := l.Ask(ctx, "SELECT coalesce(floor(extract(epoch FROM pg_last_xact_replay_timestamp())), 0)::bigint")
 	if err != nil {

@@ -77,7 +77,6 @@ func (s Standby) Rewind(ctx context.Context, from engine.Source) error {
 	}))
 }
 
-// moveData durably moves PGDATA into another layout, replacing that layout's empty PGDATA.
 func (l Layout) moveData(to Layout) error {
 	if err := os.Remove(to.Data()); err != nil {
 		return err

@@ -123,7 +123,6 @@ type Checkpoint struct {
 	Shutdown bool // the checkpoint is the last record of a cleanly stopped primary
 }
 
-// controlFields returns the output of pg_controldata, by label.
 func (s Server) controlFields(ctx context.Context) (map[string]string, error) {
 	c := s.Command("pg_controldata", "--pgdata="+s.Data())
 	if c.Timeout = runner.DefaultTimeout; c.View != nil {

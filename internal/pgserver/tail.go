@@ -68,7 +68,6 @@ func (l Layout) readTail(whole walSegment, end engine.Position) (name string, co
 	return path.Join(walDir, next.String()), content[:end%segmentSize], nil
 }
 
-// readWAL reads a WAL segment from the pg_wal directory of a running server.
 func (l Layout) readWAL(g walSegment) ([]byte, error) {
 	name := path.Join(walDir, g.String())
 	content, err := l.readData(name, segmentSize)

@@ -152,7 +152,6 @@ func runPipeline(ctx context.Context, first, second runner.Command) error {
 	return errors.Join(runner.Run(ctx, second), r.Close(), <-written)
 }
 
-// countRows returns the number of rows in each table of a database, except in those that an extension fills.
 func (l Layout) countRows(ctx context.Context, database string) (map[string]string, error) {
 	c, err := pglocal.Connect(ctx, l.Sockets(), database)
 	if err != nil {

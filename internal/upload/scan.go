@@ -52,7 +52,6 @@ type scan struct {
 	seen    tree.Totals
 }
 
-// packageDir is a directory and its position in the package.
 type packageDir struct {
 	Dir
 	rel   string

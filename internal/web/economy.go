@@ -49,7 +49,6 @@ func acceptsGzip(header string) bool {
 	return false
 }
 
-// compressingWriter is the ResponseWriter that compressAndTag passes to the handler.
 type compressingWriter struct {
 	http.ResponseWriter
 	mayCompress bool

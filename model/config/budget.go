@@ -34,7 +34,6 @@ func (r *Reporter) abortWork() {
 	}
 }
 
-// evalBudget returns the budget shared by all evaluations that report to r.
 func (r *Reporter) evalBudget() *Budget {
 	if r.budget == nil {
 		r.budget = &Budget{}

@@ -58,7 +58,6 @@ func translateFirstEdition(src state.Source) state.Source {
 	return state.Source{Files: files}
 }
 
-// numberSpan is the byte range of a number literal in a file.
 type numberSpan struct{ start, end int }
 
 // normalizeNumbers rewrites the given number literals as plain decimals: 1e3 becomes 1000, and 02.0 becomes 2.

@@ -38,10 +38,8 @@ func isIPAddress(host string) bool {
 	return err == nil
 }
 
-// allNetworksKeyword matches every IP address in a list of networks.
 const allNetworksKeyword = "all"
 
-// readIPNetworks reads a list of IP addresses and CIDR ranges.
 func (r *reader) readIPNetworks(a *attribute) (out []string) {
 	for _, x := range r.stringsOf(a, nil) {
 		network, err := netip.ParsePrefix(x.text)

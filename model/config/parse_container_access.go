@@ -11,7 +11,6 @@ import (
 	"github.com/isonomia-mesh/isonomia/model/types"
 )
 
-// readContainerAccess reads a container's devices and privileges, and which network namespace it uses.
 func (p *parser) readContainerAccess(d *serviceDecl, c content) {
 	if !d.isContainer { // readContainerSettings has already reported these attributes as errors
 		return

@@ -11,7 +11,6 @@ const (
 	maxGroupNameBytes   = 100
 )
 
-// readDescription reads a service's human-readable description.
 func (r *reader) readDescription(a *attribute) string {
 	text, _ := r.stringOf(a, "Takes orders.")
 	if len(text) > maxDescriptionBytes {
@@ -20,7 +19,6 @@ func (r *reader) readDescription(a *attribute) string {
 	return text
 }
 
-// readServiceGroup reads a service's display group, a slash-separated path such as "Shop/Data".
 func (r *reader) readServiceGroup(a *attribute) string {
 	text, _ := r.stringOf(a, "Shop/Data")
 	if text == "" {

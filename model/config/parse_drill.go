@@ -9,7 +9,6 @@ import (
 
 const maxVerifyCommandBytes = 16 << 10
 
-// readDrillPolicy reads the attributes of a state block that configure restore drills (test restores of backups).
 func (p *parser) readDrillPolicy(policy *state.StatePolicy, c content) {
 	policy.Drill = max(p.read.orNever(c.has("drill"), time.Second, 366*24*time.Hour, 0), 0)
 	if a := c.has("drill"); policy.Drill > 0 && !policy.Managed {

@@ -115,3 +115,14 @@ func (p *parser) mergeVolumeIntoServer(d *serviceDecl, b bindDecl) {
 	delete(p.services, v.Name)
 	p.model.Services = slices.DeleteFunc(p.model.Services, func(s *Service) bool { return s == v.Service })
 }
+
+func (r *reader) readDatabaseEngine(d *serviceDecl, a *attribute) {
+	all := []string{string(state.EnginePostgreSQL), string(state.EngineMySQL), string(state.EngineRedis), string(state.EngineNone)}
+	switch engine := r.oneOf(a, all, "", "database cannot be %q"); {
+	case engine == "" || d.badType:
+	case !d.HasImage() || d.Type != types.Process:
+		r.rep.fail(a.nameAt, imageHint, "service %q has the attribute database, which is only for a database server that runs from an image", d.Name)
+	default:
+		d.Run.Launch.Database = state.Engine(engine)
+	}
+}

@@ -160,7 +160,6 @@ func (r *reader) readIngressTLS(c content) state.IngressTLS {
 	}
 }
 
-// evalContextWithSecrets returns the evaluation context for a constant attribute that may refer to secret.NAME.
 func (r *reader) evalContextWithSecrets(a *attribute) (*hcl.EvalContext, bool) {
 	if a == nil {
 		return nil, false
@@ -187,7 +186,6 @@ func (r *reader) readMapWithSecrets(a *attribute) []pair {
 	return r.pairsIn(a, ctx.Variables)
 }
 
-// readSecretName reads an attribute whose value is secret.NAME, and returns the name.
 func (r *reader) readSecretName(a *attribute) string {
 	ctx, ok := r.evalContextWithSecrets(a)
 	if !ok {

@@ -20,7 +20,6 @@ const (
 	maxFloatingAddresses = 4 // per ingress
 )
 
-// dnsProviderAttributes lists the required and optional attributes of the dns block for each provider.
 var dnsProviderAttributes = map[state.DNSProviderKind]struct{ required, optional []string }{
 	state.DNSCloudflare: {required: []string{"token"}},
 	state.DNSUpdate:     {required: []string{"server", "key_name", "key"}, optional: []string{"algorithm"}},
@@ -142,7 +141,6 @@ func (r *reader) readNameServer(a *attribute) string {
 	return ""
 }
 
-// readFloatingAddresses reads an ingress's floating IP addresses, and returns them sorted and in canonical form.
 func (r *reader) readFloatingAddresses(a *attribute) (addresses []string) {
 	for _, x := range r.stringsOf(a, nil) {
 		ip, err := netip.ParseAddr(x.text)

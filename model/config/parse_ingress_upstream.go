@@ -54,7 +54,6 @@ func (r *reader) readUpstreamURL(a *attribute, out *state.IngressPath) {
 	}
 }
 
-// readUpstreamProtocol reads the protocol of a path's backend, and how the backend's certificate is verified.
 func (r *reader) readUpstreamProtocol(c content, out *state.IngressPath) {
 	hadTLS := out.Protocol == state.UpstreamHTTPS
 	protocols := []string{string(state.UpstreamHTTP), string(state.UpstreamHTTPS), string(state.UpstreamH2C), protocolGRPC}

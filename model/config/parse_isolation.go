@@ -54,7 +54,6 @@ func (r *reader) finishContainer(d *serviceDecl) {
 	}
 }
 
-// readContainerSettings reads the attributes of the run block that apply only to containers, or have a different meaning for them.
 func (r *reader) readContainerSettings(d *serviceDecl, c content) {
 	if !d.isContainer {
 		for _, name := range containerOnlyAttributes {
@@ -136,7 +135,6 @@ func (r *reader) readContainerHostname(a *attribute) string {
 	return name
 }
 
-// readMillicores reads a number of CPU cores, and returns it in thousandths.
 func (r *reader) readMillicores(a *attribute) int64 {
 	const least, most = quantity.Milli / 100, 10_000 * quantity.Milli
 	v, ok := r.value(a)

@@ -17,7 +17,6 @@ import (
 
 // If a model has mirrored volumes, the parser adds a service for the replicated disk that stores them: see state.MirrorService.
 
-// mirrorDecl has the mirror settings of one state block.
 type mirrorDecl struct {
 	at      hcl.Range
 	refused bool // the block explicitly says mirror = false

@@ -160,7 +160,6 @@ func (p *parser) readExternalAccess(d *serviceDecl, c content) {
 	}
 }
 
-// readPortPublication reads the protocols and addresses at which a port is published.
 func (p *parser) readPortPublication(d *serviceDecl, port *Port, a *attribute) {
 	if p.requireContainer(d, a) == nil {
 		return

@@ -29,7 +29,6 @@ func (p *parser) trackSidecarAttribute(a *attribute) *attribute {
 	return a
 }
 
-// readHostPathSettings reads the attributes of a run block that concern the node's files: path_owners, local_time and shared_paths.
 func (p *parser) readHostPathSettings(d *serviceDecl, c content) {
 	d.Run.PathOwners = p.read.oneOf(p.trackNodePathsAttribute(c.has("path_owners")), []string{OwnersOfNode, OwnersOfService}, "", "path_owners cannot be %q")
 	d.Run.Launch.Container.LocalTime = p.read.boolOf(p.trackNodePathsAttribute(c.has("local_time")), false)

@@ -17,7 +17,6 @@ const (
 	maxMajorVersion       = 99
 )
 
-// postgreSQLOnlyAttributes lists the attributes that only services of type postgresql may have.
 var postgreSQLOnlyAttributes = []string{"replicas", "strict", "version"}
 
 // Replicates reports whether the service is a server that can have replicas.

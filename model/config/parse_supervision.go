@@ -2,18 +2,20 @@ package config
 
 import (
 	"cmp"
+	"maps"
+	"slices"
 	"strconv"
 	"strings"
 	"time"
+
+	"golang.org/x/net/http/httpguts"
 
 	"github.com/isonomia-mesh/isonomia/model/state"
 	"github.com/isonomia-mesh/isonomia/model/types"
 )
 
-// maxRetries bounds the retries of a health check and of a restart policy.
 const maxRetries = 1000
 
-// readSupervision reads the attributes restart and notify_access of a run block.
 func (r *reader) readSupervision(d *serviceDecl, c content) {
 	to := &d.Run.Launch.Supervision
 	if a := c.has("notify_access"); a != nil {
@@ -75,4 +77,46 @@ func (r *reader) readHealthPolicy(d *serviceDecl, c content) (needsCheck bool) {
 		h.Timeout = 0
 	}
 	return false
+}
+
+// readHealthRequest reads the host and headers attributes of a health block. It returns nil if the block has neither.
+func (r *reader) readHealthRequest(c content) *HealthRequest {
+	host, headers := c.has("host"), c.has("headers")
+	if a := cmp.Or(host, headers); a != nil && c.has("http") == nil {
+		r.rep.fail(a.nameAt, `Add http = "/healthz", or remove this attribute.`, "%s in a health block needs the attribute http", a.name)
+		return nil
+	}
+	all := r.readHeaders(headers, nil)
+	text, given := r.stringOf(host, "shop.example.org")
+	if inHeaders, has := all["Host"]; has { // accept a Host header too, as Kubernetes and curl do
+		if given {
+			r.rep.fail(headers.nameAt, "Keep either the host attribute or the Host header.", "the health block has both the attribute host and a Host header")
+		}
+		delete(all, "Host")
+		text, given, host = inHeaders, true, headers
+	}
+	if given && (text == "" || !httpguts.ValidHostHeader(text) || text[0] == '*') {
+		r.rep.fail(host.expr.Range(), `Write only the host name, in ASCII: "shop.example.org".`, "%q cannot be the host of a request", text)
+	}
+	switch {
+	case len(all) > 0:
+		return &HealthRequest{Host: text, Headers: all}
+	case given:
+		return &HealthRequest{Host: text}
+	}
+	return nil
+}
+
+// readStartIfUnready reads start_if_unready: the dependencies that a service waits for only briefly before it starts anyway.
+func (p *parser) readStartIfUnready(d *serviceDecl, a *attribute) {
+	dependencies := slices.Collect(maps.Values(d.DependsOn))
+	for _, name := range p.read.stringsOf(p.trackSidecarAttribute(a), nil) {
+		if !slices.Contains(dependencies, name.text) {
+			p.rep.fail(name.at, "Add the service to depends_on, or remove it here. Write the name of the service, not its alias.",
+				"start_if_unready names %.80q, but service %q does not depend on it", name.text, d.Name)
+		}
+		d.StartIfUnready = append(d.StartIfUnready, name.text)
+	}
+	slices.Sort(d.StartIfUnready)
+	d.StartIfUnready = slices.Compact(d.StartIfUnready)
 }

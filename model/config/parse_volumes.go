@@ -32,7 +32,6 @@ var volumeNamePattern = regexp.MustCompile(`^[A-Za-z0-9_][A-Za-z0-9_.%-]*$`)
 
 const maxVolumeNameLength = 200
 
-// bindDecl is a volume block or a mount block.
 type bindDecl struct {
 	state.Bind
 	at      hcl.Range

@@ -13,7 +13,6 @@ import (
 // Some attributes of self and dep exist only if the service refers to them by name. So an expression that uses a whole object, such as
 // jsonencode(dep.db), keeps its value when a release adds an attribute.
 
-// attributeReference is a reference to dep.ALIAS.ATTRIBUTE or, with an empty alias, to self.ATTRIBUTE.
 type attributeReference struct{ alias, attribute string }
 
 // ReadsState reports whether an expression of the service names self.state.

@@ -16,19 +16,16 @@ var (
 	serviceOutageCodes  = []Code{FailoverBlocked, PrimaryFailing, WritesBlocked, ServiceUnavailable, ServiceWaiting}
 )
 
-// problemKey identifies problems by their code and by the system, service and node that they concern.
 type problemKey struct {
 	code                  Code
 	system, service, node string
 }
 
-// causeFinder searches the problems that a checker has found for the cause of each problem.
 type causeFinder struct {
 	*checker
 	byKey map[problemKey][]*Problem
 }
 
-// assignCauses sets the Cause of each problem to its root cause.
 func (e *checker) assignCauses() {
 	q, direct := causeFinder{e, map[problemKey][]*Problem{}}, map[*Problem]*Problem{}
 	for i := range e.problems {
@@ -189,7 +186,6 @@ func (q causeFinder) findTimeoutCause(p Problem) *Problem {
 	return firstProblem(q.nodesOfServiceAndDependencies(p), func(id string) *Problem { return q.findStarvation(q.s.NodeName(id), Memory, Processor, Disk) })
 }
 
-// nodesOfServiceAndDependencies returns the ids of the nodes that run p's service, followed by the nodes that run its dependencies.
 func (e *checker) nodesOfServiceAndDependencies(p Problem) (ids []string) {
 	for _, service := range append([]string{p.Service}, e.dependenciesOfService(p.System, p.Service)...) {
 		for _, r := range e.s.ServiceInstances(p.System, service) {
@@ -242,7 +238,6 @@ func (q causeFinder) causeOfGap(p Problem, g gap) *Problem {
 	return cmp.Or(q.findNodeAbsent(g.node), q.find(own, instanceBrokenCodes...), q.findOutage(p.System, g.needs), q.find(problemKey{}, NoQuorum))
 }
 
-// causeOfStuckDeployment returns the problem of an instance that keeps the system's deployment from finishing.
 func (q causeFinder) causeOfStuckDeployment(system string) *Problem {
 	unsettled := slices.DeleteFunc(q.s.SystemInstances(system), func(r state.Instance) bool {
 		return r.Obsolete || r.Serves() || r.Halted != "" || r.Phase == state.Done
@@ -256,7 +251,6 @@ func (q causeFinder) causeOfStuckDeployment(system string) *Problem {
 	return cmp.Or(failed, waiting, q.find(problemKey{}, NoQuorum))
 }
 
-// replicatedServerOf returns the instance and the replicas of the replicated server that p concerns.
 func (q causeFinder) replicatedServerOf(p Problem) (state.Instance, state.Replication) {
 	for _, r := range q.s.ServiceInstances(p.System, p.Service) {
 		if r.Replicates && !r.Obsolete {
@@ -266,7 +260,6 @@ func (q causeFinder) replicatedServerOf(p Problem) (state.Instance, state.Replic
 	return state.Instance{}, state.Replication{}
 }
 
-// causeOfMissingReplicas returns the problem that explains why a server has too few replicas.
 func (q causeFinder) causeOfMissingReplicas(p Problem) *Problem {
 	r, all := q.replicatedServerOf(p)
 	wanted, up := q.s.PolicyOf(r.CustodyKey()).Replicas, 0
@@ -305,7 +298,6 @@ func (q causeFinder) causeOfUnreachableHost(p Problem) *Problem {
 	return nil
 }
 
-// backendServices returns the names of the services to which the ingresses forward requests.
 func backendServices(ingresses ...state.Ingress) (services []string) {
 	for _, in := range ingresses {
 		for _, b := range in.Backends() {

@@ -28,7 +28,6 @@ func (c Consumer) usageOf(r Resource) float64 {
 	return c.Disk
 }
 
-// maxConsumerLabel is the maximum length in bytes of a resource consumer's name, which another node has reported.
 const maxConsumerLabel = 150
 
 func (c Consumer) label() string {

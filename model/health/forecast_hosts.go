@@ -44,7 +44,6 @@ func forecastBackendLoss(s, then *state.State, p plan.Plan, in state.Ingress, ho
 	return ""
 }
 
-// hasInstanceAfter reports whether the service would still have an instance on a live node after the plan p.
 func hasInstanceAfter(s *state.State, p plan.Plan, service string) bool {
 	left := 0
 	for _, r := range s.ServiceInstances(p.System, service) {

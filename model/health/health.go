@@ -169,7 +169,6 @@ type checker struct {
 // criticalCopyDelay is how long a snapshot or backup may be overdue before the problem becomes critical.
 const criticalCopyDelay = 24 * time.Hour
 
-// severityOfMissingCopies returns the severity of a problem that has prevented new snapshots or backups since the given time.
 func (e *checker) severityOfMissingCopies(since time.Time) Severity {
 	if !since.IsZero() && e.seen.Now.Sub(since) > criticalCopyDelay {
 		return Critical

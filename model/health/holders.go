@@ -177,7 +177,6 @@ func (e *checker) holderGaps(snap state.Snapshot) (gaps []gap) {
 	return gaps
 }
 
-// causeOfMissingCopies returns the node problem that explains why a snapshot has too few copies.
 func (q causeFinder) causeOfMissingCopies(p Problem) *Problem {
 	return firstProblem(q.s.ServiceInstances(p.System, p.Service), func(r state.Instance) *Problem {
 		newest, _ := q.newestOwnSnapshot(r.CustodyKey())

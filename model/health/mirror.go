@@ -54,7 +54,6 @@ func SlowMirror(primary, replica string, roundTrip time.Duration) []string {
 		"If that is too slow, place the services on nodes that are closer to each other", primary, replica, roundTrip, tripsOfSQLite*roundTrip)}
 }
 
-// checkMirrorSpace reports a mirrored disk that needs to grow but cannot.
 func (e *checker) checkMirrorSpace(r state.Instance) {
 	m := e.seen.Instances[r.Key].Mirror
 	if m == nil || m.Cramped == "" {

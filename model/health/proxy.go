@@ -28,7 +28,6 @@ type Proxy struct {
 // KeepsCrashing reports whether the proxy is in a crash loop.
 func (p Proxy) KeepsCrashing() bool { return p.Crashes >= proxyCrashLoopThreshold }
 
-// proxyCrashLoopThreshold is the number of crashes in quick succession from which the proxy is reported as failing.
 const proxyCrashLoopThreshold = 3
 
 func (e *checker) checkProxy(n state.Node) {

@@ -81,7 +81,6 @@ func withDownNodesFenced(s *state.State) *state.State {
 	return &then
 }
 
-// waitingService names a service, and the down node that has its instance or its data.
 type waitingService struct{ service, node string }
 
 // servicesWaitingForNodes returns the services that should be running, but whose data, or all of whose instances, are on nodes that are down.
@@ -308,7 +307,6 @@ func (e *checker) withAdvice(p Problem) Problem {
 	return p
 }
 
-// remedyHint returns the command to suggest for an instance whose node is down.
 func (e *checker) remedyHint(r state.Instance) string {
 	remedies := e.seen.Remedies[r.System]
 	for _, remedy := range remedies {

@@ -60,7 +60,6 @@ func Failover(s *state.State, component string) (outlook string, automatic bool)
 	return "a replica is in sync, and will be promoted when the old primary's lease (its permission to run) has expired", true
 }
 
-// checkReplicas reports the replication problems of the database server or mirror whose current instance is r.
 func (e *checker) checkReplicas(r *state.Instance) {
 	if r.OnMirror() && !r.Obsolete {
 		e.checkLostCommits(r)
@@ -198,7 +197,6 @@ func (e *checker) checkReplicasInSync(r state.Instance, all state.Replication) {
 	e.add(p)
 }
 
-// wasRecentlyDeployed reports whether a primary was deployed, started or moved within startGrace.
 func (e *checker) wasRecentlyDeployed(r state.Instance) bool {
 	in, _ := e.s.Intent(r.System, e.s.Systems.At(r.System).Intent)
 	return min(e.seen.Now.Sub(r.At), e.seen.Now.Sub(in.At)) < startGrace

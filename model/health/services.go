@@ -226,7 +226,6 @@ func mayStillRun(s *state.State, r state.Instance) bool {
 	return !s.Nodes.At(r.Node).Off && (r.Claim != 0 || r.MayRun) && !r.Job && !state.Leased(s, r)
 }
 
-// unplacedGap explains why some of a service's instances could not be placed on any node.
 func (e *checker) unplacedGap(system, service string, wanted Wanted) gap {
 	g := gap{why: "none of the remaining nodes can run the service", hint: membersHint, waiting: true}
 	if why := wanted.unplaced[service]; why != "" {
@@ -255,7 +254,6 @@ func (e *checker) lastDroppedInstance(system, service string) (at time.Time, nod
 	}
 }
 
-// dependencies returns the sorted names of the services on which an instance depends.
 func dependencies(s *state.State, r state.Instance) (services []string) {
 	for _, on := range r.DependsOn {
 		_, service, _, _, isPlace := state.SplitPlace(on)

@@ -153,7 +153,6 @@ func (e *checker) checkShortage(n state.Node, heard HeardPressure, r Resource) {
 	e.add(p)
 }
 
-// checkMemoryLimits reports the services whose processes are repeatedly killed for exceeding the service's memory limit.
 func (e *checker) checkMemoryLimits(n state.Node, heard HeardPressure) {
 	kills := map[plan.ServiceID][]Kill{}
 	for _, k := range heard.Kills {

@@ -36,7 +36,6 @@ func (e *checker) checkProbeResults(system string, in state.Ingress) {
 	}
 }
 
-// checkPublicPort reports a node's public port that other nodes cannot connect to, at most once for each system.
 func (e *checker) checkPublicPort(system, host string, door serving.Door) {
 	subject, node := door.Address.String(), e.s.NodeName(door.Node)
 	found := e.seen.Visits.Doors[subject]

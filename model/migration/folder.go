@@ -24,7 +24,6 @@ const (
 	ToolLayout = 1
 )
 
-// flywayConfigSuffix is appended to a script's name to get the name of its Flyway settings file.
 const flywayConfigSuffix = ".conf"
 
 // Reason says why an SQL file in a package is not executed.
@@ -140,7 +139,6 @@ func (p Package) isDir(parent string, e fs.DirEntry) bool {
 
 const maxDirectoryDepth = 32
 
-// listFiles returns the files under dir, descending at most depth directories.
 func (p Package) listFiles(dir string, depth int) (names []string, err error) {
 	if p.Files == nil {
 		return nil, nil
@@ -213,7 +211,6 @@ func (f *Folder) loadFiles(names []string) error {
 	return nil
 }
 
-// looksLikeCodeMigration reports whether a file seems to be a migration written in a programming language, not SQL.
 func looksLikeCodeMigration(name string) bool {
 	version := strings.TrimLeft(path.Base(name), "Vv")
 	return slices.Contains([]string{".go", ".java", ".kt", ".js", ".ts", ".py", ".sh"}, path.Ext(name)) && isDigit(version[0])

@@ -48,7 +48,6 @@ func cutSuffixFold(s, suffix string) (string, bool) {
 	return s, false
 }
 
-// trimSQLSuffix returns a file name without .sql or .sql.gz.
 func trimSQLSuffix(name string) string {
 	unpacked, _ := cutSuffixFold(name, gzipSuffix)
 	if s, ok := cutSuffixFold(unpacked, Suffix); ok {
@@ -69,7 +68,6 @@ func isSQL(name string) bool { return trimSQLSuffix(name) != name }
 
 func lowerCaseBaseName(name string) string { return strings.ToLower(path.Base(trimSQLSuffix(name))) }
 
-// looksLikeSQL reports whether the author of a file may expect it to run.
 func looksLikeSQL(name string) bool {
 	base := strings.ToLower(path.Base(name))
 	return !strings.HasSuffix(base, flywayConfigSuffix) && slices.ContainsFunc(strings.Split(base, ".")[1:], func(extension string) bool {
@@ -141,7 +139,6 @@ func (s fileNameSet) isDownMigration(name string) bool {
 	return false
 }
 
-// isDirectoryPerMigration reports whether a name is DIRECTORY/migration.sql or DIRECTORY/up.sql.
 func isDirectoryPerMigration(name string) bool {
 	return strings.Count(name, "/") == 1 && (lowerCaseBaseName(name) == "migration" || lowerCaseBaseName(name) == "up")
 }

@@ -81,7 +81,6 @@ func firstFileError(files []File) error {
 	return nil
 }
 
-// isUnchangedSinceLastRun reports whether a file has been executed, and had its current text the last time.
 func (f *Folder) isUnchangedSinceLastRun(r appliedHistory, file File) bool {
 	recorded, ran := r.digest[migrationID(file.Name)]
 	if !ran || recorded == file.Digest || f.pkg.Files == nil {

@@ -20,7 +20,6 @@ const byteOrderMark = "\xef\xbb\xbf"
 
 var errTooLarge = fmt.Errorf("the package contains more than %d MiB of SQL: load large data with isonomia exec", MaxBytes>>20)
 
-// readFile returns the content of a file, decompressed if its name ends in .gz.
 func readFile(fsys fs.FS, name string) (string, error) {
 	info, err := fs.Stat(fsys, name)
 	switch {
@@ -65,7 +64,6 @@ func copyFile(w io.Writer, fsys fs.FS, name string) (n int64, err error) {
 	return n, err
 }
 
-// withFile calls use with a reader for the decompressed content of a file.
 func withFile(fsys fs.FS, name string, use func(io.Reader) error) error {
 	f, err := fsys.Open(name)
 	if err != nil {

@@ -129,7 +129,6 @@ func quotedLength(s string, backslashes bool) int {
 	return len(s)
 }
 
-// sqlStatement is the position and the first words of one SQL statement.
 type sqlStatement struct {
 	head       string // the first tokens in upper case, each followed by a space
 	start, end int

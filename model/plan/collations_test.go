@@ -2,6 +2,7 @@ package plan_test
 
 import (
 	"fmt"
+	"strings"
 	"testing"
 
 	"github.com/isonomia-mesh/isonomia/model/config"
@@ -59,4 +60,18 @@ func TestFormerPrimaryAnnouncesCollationsUntilTheNextDoes(t *testing.T) {
 	if former, primary := plan.CollationsToAnnounce(c.S, "id-n2", nil), plan.CollationsToAnnounce(c.S, "id-n1", nil); len(former) != 0 || len(primary) != 1 {
 		t.Errorf("afterwards: %v and %v", former, primary)
 	}
+}
+
+func TestLocaleOfADatabase(t *testing.T) {
+	t.Parallel()
+	with := func(locale string) string {
+		return fmt.Sprintf("service \"pg\" { type = \"postgresql\" }\nservice \"db\" {\n type = \"postgresql-database\"\n settings = { locale = %q }\n}\n", locale)
+	}
+	c := newPGCluster(t, 1)
+	c.refuses(with("German"), "not a valid locale name")
+	c.Run(with("de-DE"))
+	if said := fmt.Sprint(c.Plan(with("de-DE")).Warnings); strings.Contains(said, "locale") {
+		t.Errorf("an unchanged model: %s", said)
+	}
+	c.says(c.Plan(with("sv_SE.UTF-8")).Warnings, "keeps its locale")
 }

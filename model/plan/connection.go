@@ -42,7 +42,6 @@ func (c *composer) evaluateSelfState(s *config.Service, node string) string {
 	return dir
 }
 
-// addConnectionOutputs adds to the dependency d the optional outputs, such as a login or URL, that the expressions of s read.
 func (c *composer) addConnectionOutputs(s *config.Service, alias string, d config.DepScope, node string) {
 	target := c.named[d.Service]
 	for _, o := range types.Of(target.Type).Outputs {
@@ -61,7 +60,6 @@ func (c *composer) addConnectionOutputs(s *config.Service, alias string, d confi
 	}
 }
 
-// connectionOutputs returns the optional outputs of a database, such as the login, for the service named client.
 func connectionOutputs(client, typ string, d config.DepScope, settings map[string]string) map[string]string {
 	if t := types.Of(typ); t.HasLogin() {
 		return map[string]string{

@@ -118,7 +118,6 @@ func (x *Stakes) worstCost(all []Fate) (cost Cost) {
 	return cost
 }
 
-// failureScenario simulates what happens to a system when some nodes fail.
 type failureScenario struct {
 	*Stakes
 	dead              []string
@@ -327,7 +326,6 @@ func (d *failureScenario) findReplacementNode(unit []*config.Service) bool {
 	return false
 }
 
-// placementAllows reports whether the placement rules allow a service to move to a node.
 func (d *failureScenario) placementAllows(s *config.Service, id string) bool {
 	if d.dataPaths[s.Name] != "" || !d.in.pinAllows(s.Name, d.info[id].Name) {
 		return false

@@ -117,7 +117,6 @@ func IsFirstEdition(r state.InstanceSpec) bool { return r.Key == firstEditionKey
 
 func (c *composer) usesFirstEdition() bool { return c.in.Model.Edition == config.FirstEdition }
 
-// firstEditionTypes are the service types that the first release supports.
 var firstEditionTypes = []string{types.Process, types.SQLite, types.Fileset, types.PostgreSQL, types.MySQL, types.Git, types.Subversion, types.Redis}
 
 // convertToFirstEdition gives an instance its first-edition key. It rejects features that the first release could not read from the Raft log.

@@ -29,7 +29,6 @@ func fixedPorts(s *config.Service) (numbers []int) {
 	return numbers
 }
 
-// hasInstanceOnDownNode reports whether a service has an instance on a node that is down.
 func (c *composer) hasInstanceOnDownNode(s *config.Service) bool {
 	for _, id := range c.awaited {
 		if c.currentInstance(s.Name, id) != nil {

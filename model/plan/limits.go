@@ -34,7 +34,6 @@ func (c *composer) shouldAbort() bool {
 	return len(c.diags) > maxReportedProblems || c.used.bytes > maxManifestBytes || c.used.steps.Err() != nil
 }
 
-// diagnosticsToReport returns at most maxReportedProblems diagnostics, followed by a note if there are more.
 func (c *composer) diagnosticsToReport() config.Diagnostics {
 	if err := c.used.steps.Err(); err != nil { // The other errors may only be consequences of the exceeded evaluation limit.
 		return config.Diagnostics{config.Problem(config.NoRange, err.Error(), "Simplify the expressions that are evaluated for each instance, or split the model into several systems.")}

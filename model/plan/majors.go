@@ -184,7 +184,6 @@ func (c *composer) dataIncompatibility(s *config.Service, v majorVersions, sourc
 	return ""
 }
 
-// areKnownAndDifferent reports whether two attribute values are both set, and differ.
 func areKnownAndDifferent(a, b string) bool { return a != b && a != "" && b != "" }
 
 // missingExtensions returns the PostgreSQL extensions that the node source has and the node id lacks, whether or not the data uses them.

@@ -39,7 +39,6 @@ func (u MemoryUse) freeMemoryOf(id string) int64 {
 	return math.MaxInt64
 }
 
-// largestUseOf returns the most memory that a service uses on any one node.
 func (u MemoryUse) largestUseOf(system, service string) (most int64) {
 	for _, n := range u {
 		most = max(most, n.Services[ServiceID{system, service}])

@@ -26,7 +26,6 @@ type Plan diff.Plan
 // DrillScope has the services that a restore drill tests. It is not an alias, because AllowedOn composes models.
 type DrillScope drills.DrillScope
 
-// composeModel is the name of the model file into which a Compose project is translated.
 const composeModel = query.ComposeModelFile
 
 // Types of package query.
@@ -671,26 +670,17 @@ func Exempt(d state.Drills, table string, may bool) (state.Drills, error) {
 type (
 	NewUse          = access.NewUse
 	MachineAccounts = access.MachineAccounts
-	UseKind         = access.UseKind
 	Use             = access.Use
 )
 
 // Constants of package access.
 const (
-	UseNetwork    = access.UseNetwork
-	UsePath       = access.UsePath
-	UseAccount    = access.UseAccount
-	UseCapability = access.UseCapability
-	UseUserID     = access.UseUserID
-	UseServer     = access.UseServer
-	UseSocket     = access.UseSocket
-	UseHost       = access.UseHost
-	UseUpstream   = access.UseUpstream
-	UseLogin      = access.UseLogin
-	UsePort       = access.UsePort
-	UseDevice     = access.UseDevice
-	UseMode       = access.UseMode
-	UseSetting    = access.UseSetting
+	UseNetwork = access.UseNetwork
+	UsePath    = access.UsePath
+	UseAccount = access.UseAccount
+	UseHost    = access.UseHost
+	UsePort    = access.UsePort
+	UseSetting = access.UseSetting
 )
 
 func MapNodes(old, now *state.State, given map[string]string) (map[string]string, error) {
@@ -699,18 +689,17 @@ func MapNodes(old, now *state.State, given map[string]string) (map[string]string
 
 // Types of package diff.
 type (
-	Manifest          = diff.Manifest
-	FormerPort        = diff.FormerPort
-	Joining           = diff.Joining
-	PathFacts         = diff.PathFacts
-	PathProblem       = diff.PathProblem
-	PathUse           = diff.PathUse
-	Placement         = diff.Placement
-	NodeReason        = diff.NodeReason
-	Action            = diff.Action
-	Change            = diff.Change
-	Draft             = diff.Draft
-	SecretsOfRollback = diff.SecretsOfRollback
+	Manifest    = diff.Manifest
+	FormerPort  = diff.FormerPort
+	Joining     = diff.Joining
+	PathFacts   = diff.PathFacts
+	PathProblem = diff.PathProblem
+	PathUse     = diff.PathUse
+	Placement   = diff.Placement
+	NodeReason  = diff.NodeReason
+	Action      = diff.Action
+	Change      = diff.Change
+	Draft       = diff.Draft
 )
 
 // Constants of package diff.
@@ -752,7 +741,7 @@ func (p *Plan) StopsBecause(why func(Change) string)      { (*diff.Plan)(p).Stop
 func (p Plan) Commands(pr Draft) []state.Command          { return diff.Plan(p).Commands(pr) }
 func WriteNoun(component string) string                   { return diff.WriteNoun(component) }
 
-func SecretsToRestore(s *state.State, target state.Intent) SecretsOfRollback {
+func SecretsToRestore(s *state.State, target state.Intent) diff.SecretsOfRollback {
 	return diff.SecretsToRestore(s, target)
 }
 

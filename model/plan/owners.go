@@ -97,7 +97,6 @@ func usesOfRecentModels(s *state.State, system string) (uses []Use) {
 	}
 }
 
-// usesOfUndeployedSystems returns the resources that each undeployed system would use if it were deployed again.
 func usesOfUndeployedSystems(s *state.State) map[string][]Use {
 	uses := map[string][]Use{}
 	for name, sys := range s.Systems.Refs("") {

@@ -5,6 +5,7 @@ import (
 	"slices"
 
 	"github.com/isonomia-mesh/isonomia/model/config"
+	"github.com/isonomia-mesh/isonomia/model/plan/internal/access"
 	"github.com/isonomia-mesh/isonomia/model/plan/internal/inventory"
 	"github.com/isonomia-mesh/isonomia/model/plan/internal/query"
 	"github.com/isonomia-mesh/isonomia/model/rights"
@@ -23,7 +24,6 @@ func hostPathMounts(s *config.Service) []rights.Mount {
 	return rights.Mounts(s.Run.Launch)
 }
 
-// nodeSpecificMounts returns a service's mounts of host paths whose files differ from node to node.
 func nodeSpecificMounts(s *config.Service) []rights.Mount {
 	return slices.DeleteFunc(hostPathMounts(s), func(m rights.Mount) bool {
 		return m.From == "/" || m.Within(machineInfoPaths...) || m.Within(s.Run.SharedPaths...)
@@ -59,7 +59,6 @@ func sharesWrittenFiles(m rights.Mount, others []rights.Mount) bool {
 	})
 }
 
-// hostPathUser is an instance that mounts host paths, in the current or an earlier generation.
 type hostPathUser struct {
 	*state.InstanceSpec
 	mounts []rights.Mount
@@ -93,7 +92,6 @@ func (in Compose) findHostPathUsers() (all []hostPathUser) {
 	return all
 }
 
-// hostPathLocation says on which nodes the data in a service's host paths is.
 type hostPathLocation struct {
 	path      string
 	nodes     []string
@@ -146,7 +144,6 @@ func (c *composer) locateHostPathData(s *config.Service) (h hostPathLocation) {
 	return h
 }
 
-// isMountWritten reports whether any service of the model writes to the files that a mount shows.
 func (c *composer) isMountWritten(m rights.Mount) bool {
 	return slices.ContainsFunc(c.services, func(s *config.Service) bool { return sharesWrittenFiles(m, nodeSpecificMounts(s)) })
 }
@@ -232,4 +229,24 @@ func hostPathTyingService(s *state.State, system, service, node string) string {
 		}
 	}
 	return ""
+}
+
+// hostPathsToCreate returns the missing host paths that the node may create (InstanceSpec.NewPaths). If a path that the system has used is missing,
+// its disk is probably missing. So only a user's deployment of a new mount may create a path. The node knows whether a container has really started
+// with it.
+func (c *composer) hostPathsToCreate(s *config.Service, node string) (paths []string) {
+	if c.in.Adapt || !s.IsContainer() {
+		return nil
+	}
+	for _, m := range hostPathMounts(s) {
+		mayHaveUsed := func(u hostPathUser) bool {
+			isLeftToNode := u.Node == node && slices.ContainsFunc(u.NewPaths, func(p string) bool { return access.IsWithin(p, m.From) })
+			return !u.failed && !isLeftToNode && slices.ContainsFunc(u.mounts, func(o rights.Mount) bool { return o.Within(m.From) })
+		}
+		if slices.Contains(s.Run.CreatePaths, m.From) && !m.Within(machineInfoPaths...) && !slices.ContainsFunc(c.pathUsers, mayHaveUsed) {
+			paths = append(paths, m.From)
+		}
+	}
+	slices.Sort(paths) // so that a directory comes before its subdirectories
+	return slices.Compact(paths)
 }

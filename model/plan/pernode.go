@@ -17,7 +17,6 @@ const (
 	maxResourceDemand = math.MaxInt64 / 4 // more of a resource than any node has, yet safe from overflow
 )
 
-// instancesPerNode returns how many instances a service runs on one of its nodes.
 func (c *composer) instancesPerNode(s *config.Service, node string) int {
 	if s.PerNode != config.PerCore {
 		return max(s.PerNode, 1)

@@ -13,7 +13,6 @@ import (
 
 // This file places the primary of a database server or mirror. replicas.go chooses the nodes of its replicas.
 
-// serverWithHostedServices returns a server and the databases in it, or a mirror and all services that fail over with it.
 func (c *composer) serverWithHostedServices(server *config.Service) []*config.Service {
 	return query.FilterServices(c.services, func(s *config.Service) bool {
 		return s == server || s.Container == server.Name || server.IsMirror() && s.Mirrored

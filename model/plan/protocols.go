@@ -19,7 +19,6 @@ func (a *allotter) canShareWithHolders(r state.Reservation, n int) bool {
 	return a.canShare != nil && len(holders) > 0 && !slices.ContainsFunc(holders, excludes)
 }
 
-// canSharePortNumber reports whether two port reservations can have the same number on one node.
 func (c *composer) canSharePortNumber(a, b state.Reservation) bool {
 	isSameService := a.System == b.System && a.Service == b.Service
 	return !isSameService && c.portUse(a).CanShareWith(c.portUse(b))

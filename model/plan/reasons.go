@@ -44,7 +44,6 @@ func (c *composer) commonNodesOfGroups() map[*group][]string {
 	return common
 }
 
-// describePlacementConstraints lists the rules and facts that restrict on which node an instance can run.
 func (c *composer) describePlacementConstraints(s *config.Service, r state.InstanceSpec) (ties []string) {
 	if pins, applies := c.declaredPin(s); applies && len(pins) > 0 {
 		ties = append(ties, "the service is pinned to "+query.ShortList(pins))

@@ -50,7 +50,6 @@ type RecoveredService struct {
 	Notes      []string
 }
 
-// recoveryPlanner holds the intermediate results while a Recovery is planned.
 type recoveryPlanner struct {
 	Recovery
 	intent     state.Intent
@@ -186,7 +185,6 @@ func (c *recoveryPlanner) describeRestoredData(r state.RecoveredState) {
 	s.Notes = append(s.Notes, snapshots.PassedOver(c.Old, c.Snapshots, *s.Snapshot)...)
 }
 
-// servicesToKeepStopped returns the services that were stopped in the backup or have no usable data, with their dependents.
 func (c *recoveryPlanner) servicesToKeepStopped() map[string]bool {
 	var causes []string
 	for name, s := range c.services {
@@ -226,7 +224,6 @@ func (c *recoveryPlanner) finishedJobs() (done []string) {
 	return done
 }
 
-// composeWithWaivers returns the composition in which the waived placement rules are ignored.
 func (c *recoveryPlanner) composeWithWaivers(waived []state.Waiver) Compose {
 	in, fit := c.compose, c.adaptation
 	fit.Waived = waived
@@ -241,7 +238,6 @@ func (c *recoveryPlanner) unplacedWithWaivers(waived []state.Waiver) []string {
 // maxWaiverTrials limits the trial placements that find out which placement rules a recovery must ignore.
 const maxWaiverTrials = 200
 
-// waiveUnmetRules makes the recovery ignore the placement rules that leave a service without any node.
 func (c *recoveryPlanner) waiveUnmetRules() {
 	for _, w := range c.neededWaivers() {
 		c.adaptation.Waived = append(c.adaptation.Waived, w)
@@ -268,7 +264,6 @@ func (c *recoveryPlanner) neededWaivers() []state.Waiver {
 	return waived
 }
 
-// possibleWaivers returns a waiver for each placement rule that concerns one of the services.
 func (c *recoveryPlanner) possibleWaivers(services []string) (all []state.Waiver) {
 	concerned := func(name string) bool { return slices.Contains(services, name) }
 	for _, name := range state.SortedKeys(c.services) {

@@ -50,7 +50,6 @@ type Remedy struct {
 // proposedSnapshotInterval is what RemedyCopies suggests. A shorter interval costs pauses and history, which only the operator can weigh.
 const proposedSnapshotInterval = 10 * time.Minute
 
-// minVotersForFailover is the number of voters that a quorum needs to survive the failure of one node.
 const minVotersForFailover = 3
 
 // chooseRemedy suggests a fix for the worst problem: first total data loss, then downtime, then the loss of recent writes.

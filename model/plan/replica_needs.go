@@ -41,7 +41,6 @@ func (all resourcesByNode) addReplicas(s *state.State, counts func(component str
 	}
 }
 
-// deployedReplicaNeeds returns the resources that a replica of a deployed server or mirror needs.
 func deployedReplicaNeeds(s *state.State, server state.InstanceSpec) map[string]int64 {
 	if !server.IsMirror() {
 		return server.Needs
@@ -55,7 +54,6 @@ func deployedReplicaNeeds(s *state.State, server state.InstanceSpec) map[string]
 	return sum[server.Node]
 }
 
-// replicaNeeds returns the resources that a replica of a server or mirror needs on a node, according to the new model.
 func (c *composer) replicaNeeds(server *config.Service, node string) map[string]int64 {
 	if !server.IsMirror() {
 		return server.Needs

@@ -11,7 +11,6 @@ import (
 	"github.com/isonomia-mesh/isonomia/model/state"
 )
 
-// replicaPlanner chooses the nodes for the replicas of one database server or mirror.
 type replicaPlanner struct {
 	*composer
 	server      *config.Service
@@ -235,7 +234,6 @@ func (x *replicaPlanner) describeObstacles() string {
 	return cmp.Or(strings.Join(reasons, "; "), "the cluster has no other node")
 }
 
-// checkReplicas reports the servers for whose replicas there are too few suitable nodes.
 func (c *composer) checkReplicas() {
 	if !slices.ContainsFunc(c.services, (*config.Service).Replicates) {
 		return

@@ -19,7 +19,6 @@ func (in Compose) trialPlacement() *composer {
 	return c
 }
 
-// unplacedServices returns the sorted names of the services that need a node and have none.
 func (c *composer) unplacedServices() (names []string) {
 	for _, s := range c.services {
 		if len(c.where[s.Name]) == 0 && (s.All || s.Instances > 0) { // a package that is only used by other services needs no node

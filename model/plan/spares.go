@@ -13,7 +13,6 @@ import (
 // its ids and its entry in dep.ALIAS.all, so no other instance changes. This file decides which instances stay; homecoming.go handles the node's
 // return. Both apply since State version 6.
 
-// isDownButExpectedBack reports whether a node is down, and may run its instances again when it comes back.
 func (c *composer) isDownButExpectedBack(id string) bool { return slices.Contains(c.awaited, id) }
 
 // currentInstance returns the first instance of a service on a node in the newest generation, or nil.
@@ -26,7 +25,6 @@ func (c *composer) currentInstance(service, node string) *state.Instance {
 	return nil
 }
 
-// clientsOf returns the services that depend on or connect to a service.
 func (c *composer) clientsOf(service string) []*config.Service {
 	if c.users == nil {
 		c.users = map[string][]*config.Service{}

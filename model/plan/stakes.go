@@ -120,7 +120,6 @@ func (x *Stakes) collectFacts(in Compose, instances []*state.InstanceSpec) *Stak
 	return x
 }
 
-// recordServiceLocation records the nodes and the host path that a service relies on.
 func (x *Stakes) recordServiceLocation(s *config.Service) {
 	if x.planned && s.Replicates() {
 		x.assumeReplicasInSync(s)

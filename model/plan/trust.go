@@ -91,7 +91,6 @@ func (t *Trust) hasTooFewTrustedNodes(component string, copies int) bool {
 	return trusted < copies
 }
 
-// nodesAllowedByModel returns the ids of the nodes on which the model allows a component's data.
 func (t *Trust) nodesAllowedByModel(component string) map[string]bool {
 	if nodes, known := t.allowedNodesCache[component]; known {
 		return nodes
@@ -270,7 +269,6 @@ func MayHold(s *state.State, node string, snap state.Snapshot) bool {
 	return TrustIn(config.ParseKnown, s).MayHold(node, snap)
 }
 
-// maxOtherDrillNodes is how many other nodes may attempt a restore drill before the service's own node does.
 const maxOtherDrillNodes = 2
 
 // WhyNoDrill returns why a node cannot run a restore drill of members, or "" if it may try. then is the backup's State. A worker only gets the data

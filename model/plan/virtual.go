@@ -13,7 +13,6 @@ import (
 
 // This file decides which services reach a dependency at its virtual address, and which of them keep running when the dependency moves.
 
-// supportsVirtualAddresses reports whether a node can redirect its programs' connections to virtual addresses.
 func (c *composer) supportsVirtualAddresses(node string) bool {
 	return c.in.State.Version >= state.NetworkVersion && c.in.State.Nodes.At(node).Redirects()
 }

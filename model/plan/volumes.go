@@ -11,7 +11,6 @@ import (
 	"github.com/isonomia-mesh/isonomia/model/types"
 )
 
-// volumeUses returns the shared volumes that a service mounts, each of which ties it to the volume's node.
 func volumeUses(named map[string]*config.Service, s *config.Service) (out []localUse) {
 	for _, b := range s.Binds() {
 		if v := named[b.Shared]; v != nil && !slices.ContainsFunc(out, func(u localUse) bool { return u.target == v }) {
@@ -90,7 +89,6 @@ func HadImages(s *state.State, system string) bool {
 	return false
 }
 
-// lastDeployedInstances returns the instances of a service in the newest generation that had any.
 func lastDeployedInstances(s *state.State, system, service string) (all []state.InstanceSpec) {
 	for _, r := range s.ServiceInstances(system, service) {
 		if !r.Obsolete {

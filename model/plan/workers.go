@@ -13,7 +13,6 @@ import (
 
 // This file tells a deployer which data, secrets and keys go to workers that are not dedicated to the system.
 
-// dedicatedWorkerReason is the message for a worker that does not accept a system.
 const dedicatedWorkerReason = "the node is a worker that is dedicated to other systems"
 
 // confidentialKind is a kind of confidential material that a worker can receive. In messages, its text precedes a list of services or hosts.
@@ -26,7 +25,6 @@ const (
 	confidentialPasswords confidentialKind = "the basic_auth passwords of"
 )
 
-// workerDisclosure is one piece of confidential material, such as a service's data or secrets, that one worker receives.
 type workerDisclosure struct {
 	worker string // the worker's node name
 	kind   confidentialKind

@@ -45,7 +45,6 @@ func Marks(s *state.State, st Step) []string {
 	return nil
 }
 
-// maxLeaseChanges is the maximum number of leases in one HoldLeases command.
 const maxLeaseChanges = 1000
 
 // LeaseChanges returns the command with which a node takes, changes or releases service leases, and the permits to delete. The node first lowers its

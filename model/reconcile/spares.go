@@ -11,7 +11,6 @@ import (
 // BlipPatience is how long a node must have been down before healthy instances are restarted to give them the new address of a dependency.
 const BlipPatience = 10 * time.Second
 
-// recentlyDownNodes returns the down nodes that have been down for less than BlipPatience, or that answer again.
 func (d *decision) recentlyDownNodes() (ids []string) {
 	for id, n := range d.s.Nodes.All() {
 		if !n.Down || n.Off || n.Left || n.Removed || d.s.Version < 6 {

@@ -7,10 +7,8 @@ import (
 	"strings"
 )
 
-// upstreamPrefix marks the items of Allowed.Upstreams in the node attribute state.AttrAllows.
 const upstreamPrefix = "upstream:"
 
-// upstreamPattern matches external servers by host name or by IP network, and optionally by port.
 type upstreamPattern struct {
 	name    string
 	network netip.Prefix

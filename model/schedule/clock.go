@@ -27,7 +27,6 @@ func Every(interval time.Duration, zone *time.Location) func(time.Time) time.Tim
 	return c.nextFixedTime
 }
 
-// zonedSchedule converts a schedule's wall-clock times in one time zone to absolute times.
 type zonedSchedule struct {
 	zone *time.Location
 	next func(reading time.Time) time.Time // returns the next scheduled wall-clock time, or zero if there is none

@@ -92,7 +92,6 @@ func AddressObstacle(s *state.State, node, ip string, kind state.ObstacleKind) (
 	return state.Obstacle{}, false
 }
 
-// isFloatingAddressWorking reports whether a floating address is assigned to a node that has reported no fault with it.
 func isFloatingAddressWorking(s *state.State, a state.Address) bool {
 	_, unable := AddressObstacle(s, a.LeadsTo(), a.IP, state.ObstacleAddress)
 	_, taken := AddressObstacle(s, a.LeadsTo(), a.IP, state.ObstacleAddressTaken)

@@ -50,7 +50,6 @@ func roleRank(role string) int {
 	return slices.Index([]string{RoleMetrics, RoleReader, RoleDeployer, RoleAdmin}, role)
 }
 
-// checkTokenWithinCreatorRights refuses a token that would have more rights, or expire later, than the login or token that creates it.
 func checkTokenWithinCreatorRights(s *State, tok APIToken) Result {
 	maker, known := s.Principal(tok.Maker)
 	parent, byToken := s.APITokens.Get(tok.Maker)

@@ -1,5 +1,7 @@
 package state
 
+import "slices"
+
 // ContainerVersion is the first version in which a service may be a container.
 const ContainerVersion = 9
 
@@ -79,3 +81,18 @@ func (c Container) HasGateway() bool { return c.Enabled && !c.HostNetwork }
 // SharesNetwork reports whether the programs of other services, or of the node, listen in the container's network namespace.
 // An open or a closed port then says nothing about the container.
 func (c Container) SharesNetwork() bool { return c.HostNetwork || c.NetworkOf != "" || c.HasNeighbours }
+
+// WritableFiles returns the file mounts for which the container gets its own writable copy.
+func (l Launch) WritableFiles() []Bind {
+	return slices.DeleteFunc(l.Binds.List(), func(b Bind) bool { return !b.Writable })
+}
+
+// LastingLayer returns the name of the container's writable layer if it survives restarts, or "" if each start gets a fresh layer. Each run of a job
+// is a new container, and a read-only container has nothing to keep.
+func (r InstanceSpec) LastingLayer() string {
+	c := r.Spec.Launch.Container
+	if r.Job || c.ReadOnly && len(r.Spec.Launch.WritableFiles()) == 0 {
+		return ""
+	}
+	return c.Layer
+}

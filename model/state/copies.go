@@ -119,7 +119,6 @@ func compareFalseFirst(a, b bool) int {
 	return 1
 }
 
-// snapshotCopies returns one Copy for each node or backup remote that stores each snapshot of a component.
 func (s *State) snapshotCopies(component string) (all Copies) {
 	wanted := s.Custody.At(component).Wanted
 	add := func(x Copy) {
@@ -182,7 +181,6 @@ func (x Copy) IsStored() bool { return (x.Kind == CopySnapshot || x.Kind == Copy
 // Loads reports whether the copy is a snapshot that could be loaded now, as far as is known.
 func (x Copy) Loads() bool { return x.IsStored() && x.InReach && (x.Wanted || !x.Snapshot.Bad()) }
 
-// hasAllWrites reports whether the copy has every acknowledged write.
 func (x Copy) hasAllWrites() bool { return x.Kind == CopyLive || x.Replica.HasAll() }
 
 // copyRank orders the copies from which a service can resume. A lower rank is better.

@@ -33,7 +33,6 @@ func (c Cut) Includes(x Snapshot) bool {
 	return spans && slices.Contains(c.Stores, x.Service)
 }
 
-// sanitizeSnapshotGroup returns the Cut to store for a new snapshot, without the proposed values that are invalid or too large.
 func sanitizeSnapshotGroup(s *State, snap Snapshot) (c Cut) {
 	if s.Version < ApplicationVersion {
 		return c

@@ -101,7 +101,6 @@ func (t *tx) fallBack(c FallBack) Result {
 	return t.beginTakeOverAttempt(a, snap, c.At)
 }
 
-// newTakeOverAttempt returns the first Attempt of a failover that replaces the data on node with snap.
 func newTakeOverAttempt(held Custody, node string, snap Snapshot, at time.Time) Attempt {
 	a := Attempt{First: snap.Generation, At: at, From: node, OldTimeline: held.Timeline, OldUsed: held.Used}
 	a.Overwritten = IsMirror(held.Carrier) // a mirror is deleted with its last volume, so the old data cannot be used again

@@ -60,7 +60,6 @@ func placeKeyWithoutNode(place string) string {
 	return prefix + strings.TrimPrefix(place, prefix+node)
 }
 
-// placeKeyPrefix returns the prefix shared by all placement keys of a service.
 func placeKeyPrefix(system, service string) string { return placeMark + system + "/" + service + "/" }
 
 // isIncompatibleWithData reports whether r connects by name to the service of d, whose data was migrated or restored after r was planned. A failover
@@ -104,7 +103,6 @@ func hasActiveClientByName(s *State, r Instance) bool {
 	})
 }
 
-// isWaitingForDependency reports whether a service that r connects to by name has no instance that accepts connections.
 func isWaitingForDependency(s *State, r Instance) bool {
 	return slices.ContainsFunc(r.Follows, func(service string) bool {
 		return !slices.ContainsFunc(s.ServiceInstances(r.System, service), Instance.Answers)

@@ -49,7 +49,6 @@ func recordKnownPorts(s *State, was *Instance) {
 	}
 }
 
-// servicesByFixedPort maps each fixed port number of a system to the services that have reserved it.
 type servicesByFixedPort map[int][]string
 
 func fixedPortsOfSystem(s *State, system string) servicesByFixedPort {

@@ -217,7 +217,6 @@ func (t *tx) setLeaseHolder(key, node string, term time.Duration) {
 	putLease(t.s, key, l)
 }
 
-// revokeLeases releases each of the given leases that node holds.
 func (t *tx) revokeLeases(node string, keys ...string) {
 	for _, key := range keys {
 		if t.s.Leases.At(key).Holder == node {

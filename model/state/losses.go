@@ -134,7 +134,6 @@ func putLoss(s *State, l Loss) {
 	s.Losses = s.Losses.Set(l.Key(), l)
 }
 
-// forgetLoss deletes the pending Loss record of a node whose files the service resumes from after all.
 func forgetLoss(s *State, component, node string) {
 	if l, awaited := s.AwaitedLoss(component, node); awaited {
 		s.Losses = s.Losses.Delete(l.Key())

@@ -82,7 +82,6 @@ func canShareReservedNumber(s *State, r, holder Reservation) bool {
 	return r.System == holder.System || held != "" && held != r.Protocol
 }
 
-// indexKey returns the reservation's key in the Numbers index.
 func (r Reservation) indexKey() string {
 	if r.Protocol == "" {
 		return r.NumberKey()

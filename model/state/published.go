@@ -107,7 +107,6 @@ func (t *tx) setMaintenance(c SetMaintenance) Result {
 	return Result{}
 }
 
-// pendingIngresses returns the ingresses that a pending generation will have, and how they differ from the current ones.
 func pendingIngresses(s *State, p Pending) (wanted []Ingress, changes []IngressChange) {
 	for _, part := range p.Parts {
 		wanted, changes = append(wanted, part.Ingresses...), append(changes, part.IngressChanges...)

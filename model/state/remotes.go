@@ -290,7 +290,6 @@ func (t *tx) recordRemoteTask(c RecordTask) Result {
 	return Result{}
 }
 
-// appendBounded returns a new list that ends with item, without the oldest entries beyond limit.
 func appendBounded[T any](list []T, item T, limit int) []T {
 	return slices.Concat(list[max(0, len(list)+1-limit):], []T{item})
 }

@@ -28,7 +28,6 @@ func WithoutTrialSecrets(s *State, system string) (_ *State, withdrawn []string)
 	return &next, withdrawn
 }
 
-// withCurrentVersion returns the secret with the given version as its current, non-provisional version.
 func (s Secret) withCurrentVersion(version SecretVersion) Secret {
 	others := slices.DeleteFunc(slices.Clone(s.Versions), func(v SecretVersion) bool { return v.Number == version.Number })
 	return Secret{System: s.System, Name: s.Name, Versions: append(others, version)}

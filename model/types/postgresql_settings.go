@@ -8,7 +8,6 @@ import (
 
 var parameterNamePattern = regexp.MustCompile(`^[a-z_][a-z0-9_]*(\.[a-z_][a-z0-9_]*){0,3}$`)
 
-// isTooLongForPostgreSQL reports whether an identifier exceeds the 63 bytes that PostgreSQL allows.
 func isTooLongForPostgreSQL(identifier string) bool { return len(identifier) > 63 }
 
 // reservedParameters lists the PostgreSQL parameters that Isonomia sets itself, each with a hint for the user. A final * matches any suffix.

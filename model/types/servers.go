@@ -26,7 +26,6 @@ func CheckLoad(from, to string) error {
 	return fmt.Errorf("data written by %s cannot be loaded on %s", from, to)
 }
 
-// serverVersion is a database product with its major and minor version.
 type serverVersion struct {
 	product      string
 	major, minor int
@@ -51,7 +50,6 @@ func (r serverVersion) canLoadDataOf(writer serverVersion) bool {
 	return r.product == writer.product && r.major >= writer.major
 }
 
-// lastSharedRDBFormat is the newest RDB file format that both Redis and Valkey can read.
 const lastSharedRDBFormat = 11
 
 // rdbFormats lists the Redis and Valkey releases that introduced a new RDB file format, oldest first.
@@ -103,3 +101,14 @@ func ServerPlace(typ string, settings map[string]string) string {
 	}
 	return strings.Join(place, ":")
 }
+
+// Names of the service outputs that hold the individual parts of the connection URL (LoginURL).
+const (
+	LoginUser     = "user"
+	LoginPassword = "password"
+	LoginPort     = "port"
+	LoginDatabase = "database"
+)
+
+// Port returns the TCP port of the database server, for a service type for which HasLogin is true.
+func (t Type) Port(settings map[string]string) string { return t.login.port.In(settings) }

@@ -19,7 +19,6 @@ const (
 	maxProxySilence = 5 * time.Minute
 )
 
-// probeTimeouts tracks the consecutive health probes of one instance that have timed out.
 type probeTimeouts struct {
 	unexplainedSince time.Time // when the timeouts that load does not explain began; zero if the last probe answered in time
 	bytesSent        uint64    // bytes that the instance's ports had sent at the last timeout

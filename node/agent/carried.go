@@ -25,7 +25,6 @@ func carrierKey(in activate.Instance) string {
 	return state.CustodyKey(in.System, service, typ)
 }
 
-// carrierSockets returns the socket directory of the database server (carrier) with the given custody key.
 func (i *instances) carrierSockets(carrier string) string {
 	_, _, typ := state.SplitCustodyKey(carrier)
 	if module, ok := modulesWith[activate.Carrier](i.modules)[typ]; ok {
@@ -54,7 +53,6 @@ func (i *instances) stopForData(ctx context.Context, s *state.State, r state.Ins
 	return i.stopStandby(ctx, r.InstanceSpec)
 }
 
-// withUpgradeEvents returns a context in which each step of a database server's major upgrade is emitted as an event.
 func (i *instances) withUpgradeEvents(ctx context.Context, r state.InstanceSpec) context.Context {
 	return engine.WithSteps(ctx, func(step string) { i.cfg.emit("converting", r, "%s", step) })
 }

@@ -14,7 +14,6 @@ import (
 
 // This file converts a volume's data when a PostgreSQL container gets replicas, and back when it loses them. model/state/conversion.go decides when.
 
-// conversionSource returns the data on this node from which r's data is to be converted, if there is any.
 func (i *instances) conversionSource(s *state.State, r state.InstanceSpec) (_ data.Target, converts bool, err error) {
 	component := s.ConversionSource(r)
 	if component == "" || s.Custody.At(component).Node != i.cfg.Node {

@@ -17,14 +17,12 @@ import (
 
 const databaseFlushTimeout = 10 * time.Minute
 
-// imageDatabase is an instance that runs a database server from an image.
 type imageDatabase struct {
 	database.Server
 	spec     state.InstanceSpec
 	instance activate.Instance
 }
 
-// dataService returns the service that owns the database's files: a shared volume, or the database's own service.
 func (db imageDatabase) dataService() string { return cmp.Or(db.Volume.Shared, db.spec.Service) }
 
 func (i *instances) databaseOf(s *state.State, r state.InstanceSpec) (db imageDatabase, ok bool) {
@@ -36,7 +34,6 @@ func (i *instances) databaseOf(s *state.State, r state.InstanceSpec) (db imageDa
 	return db, ok
 }
 
-// databasesIn returns the database servers that keep their files in r's data.
 func (i *instances) databasesIn(s *state.State, r state.InstanceSpec) (all []imageDatabase) {
 	writers := []string{r.Key}
 	if r.Spec.Type == types.Volume {

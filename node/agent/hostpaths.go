@@ -41,7 +41,6 @@ func (i *instances) createHostPaths(_ context.Context, s *state.State, r state.I
 	return i.hostPaths.NoteMounted(r.NewPaths...)
 }
 
-// newMount is a mount of one of an instance's NewPaths.
 type newMount struct {
 	rights.Mount
 	instance *state.InstanceSpec

@@ -24,7 +24,6 @@ func (a *Agent) addReplicaLags(s *state.State, all map[string]Observation) {
 	}
 }
 
-// addMirrorStatus adds the lag, size and condition of each mirror whose primary is on this node to its observation.
 func (a *Agent) addMirrorStatus(s *state.State, all map[string]Observation) {
 	if !isMirrorPrimary(s, a.cfg.Node) { // other nodes can answer without touching their disk
 		return
@@ -58,7 +57,6 @@ func isMirrorPrimary(s *state.State, node string) bool {
 	return false
 }
 
-// mirrorProgress is a value that changes whenever a mirror makes progress.
 type mirrorProgress struct {
 	revision uint64
 	lag      health.Lag

@@ -48,7 +48,6 @@ func (a *Agent) prepareMirror(ctx context.Context, s *state.State, r state.Insta
 	return err
 }
 
-// initialMirrorBytes returns the size of the data that will move onto a system's new mirror.
 func (i *instances) initialMirrorBytes(ctx context.Context, s *state.State, system string) (bytes int64) {
 	for r := range s.SystemRefs(system) {
 		held, exists := s.Custody.Get(r.CustodyKey())

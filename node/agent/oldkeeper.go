@@ -92,7 +92,6 @@ func (a *Agent) releaseAll(held []state.Instance) {
 	a.wake()
 }
 
-// restartKeeper ends the keeper, and waits until watchKeeper has started the next one.
 func (a *Agent) restartKeeper(ctx context.Context) error {
 	if err := a.cfg.Keeper.Retire(ctx); err != nil {
 		return fmt.Errorf("stop the keeper of %s: %w", a.cfg.Name, err)

@@ -53,7 +53,6 @@ func (i *instances) portsOf(r state.Instance, pid int) health.Ports {
 	return ports
 }
 
-// declaredPorts returns the port numbers that the model declares, as seen from inside the container.
 func declaredPorts(r state.Instance) (numbers []int) {
 	inside := r.Spec.Launch.OwnPorts()
 	for name, number := range r.Spec.Ports {

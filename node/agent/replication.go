@@ -42,7 +42,6 @@ func (a *Agent) newReplication() *replication.Manager {
 	})
 }
 
-// localServer returns this node's copy of a replicated database server.
 func (i *instances) localServer(r state.InstanceSpec) engine.Member {
 	return modulesWith[activate.Replicator](i.modules)[r.Spec.Type].Member(i.dir.stateOf(r))
 }

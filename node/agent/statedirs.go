@@ -36,7 +36,6 @@ func (p paths) mirrored(system, service string) string {
 	return filepath.Join(string(p), types.MirroredStatePath(system, service))
 }
 
-// damagedMirrors returns the directory for old disk images of a system's mirror that cannot be mounted.
 func (p paths) damagedMirrors(system string) string {
 	return filepath.Join(string(p), "damaged", system)
 }

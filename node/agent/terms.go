@@ -52,7 +52,6 @@ func longestGrace(s *state.State, key string) (grace time.Duration) {
 	return cmp.Or(grace, types.Grace)
 }
 
-// sendTermsToKeeper gives the keeper the current lease terms, unless it already has them.
 func (a *Agent) sendTermsToKeeper(ctx context.Context) error {
 	t := &a.terms
 	t.mu.Lock()

@@ -78,7 +78,6 @@ func (s Status) Assessed() Status {
 	return s
 }
 
-// ensureAssessed computes the conditions of s only if the server has not sent them.
 func (s Status) ensureAssessed() Status {
 	if s.Condition != "" {
 		return s

@@ -43,7 +43,6 @@ func (c *Client) Copy(ctx context.Context, req CopyRequest, in io.Reader, out io
 	return err
 }
 
-// lastLineWriter keeps the last line written to it, and passes each earlier line to a callback.
 type lastLineWriter struct {
 	text    string
 	earlier func(string)

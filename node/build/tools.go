@@ -58,7 +58,6 @@ func (b *Builder) nodesLacking(ctx context.Context, nodes, requirements []string
 	return ids
 }
 
-// tool is a program or package that a build needs on its node.
 type tool struct {
 	name, pkg string
 	programs  []string // the programs whose presence shows that a node has the tool
@@ -89,7 +88,6 @@ type missingToolOnNode struct {
 	tool tool
 }
 
-// missingToolsError extends the build error of the first node with the tool that each node lacks.
 func missingToolsError(failed *api.Error, lacks []missingToolOnNode) error {
 	var each []string
 	for _, l := range lacks {

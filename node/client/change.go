@@ -234,7 +234,6 @@ func proposalTimeoutError(copied string) error {
 	return &api.Error{Code: api.CodeUnreachable, Message: "--timeout has passed while " + copied, Hint: "run the command again: it continues where it stopped"}
 }
 
-// lostReplyError returns the error for a proposal that may or may not have been accepted.
 func lostReplyError(err error) error {
 	return amendError(err, "; it is not known whether the change was accepted", "look at isonomia history, with --node on another node if need be")
 }

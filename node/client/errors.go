@@ -42,7 +42,6 @@ type ServiceError struct {
 func (e *ServiceError) Error() string { return e.Err.Message }
 func (e *ServiceError) Unwrap() error { return &e.Err }
 
-// asAPIError returns the api.Error in err's chain, or converts err to one.
 func asAPIError(err error) *api.Error {
 	if e, ok := errors.AsType[*api.Error](err); ok {
 		return e

@@ -105,7 +105,6 @@ func followStream[T any](ctx context.Context, c *Client, items iter.Seq2[T, erro
 	}
 }
 
-// next returns the position of the following line, whose timestamp is at.
 func (p logPosition) next(at time.Time) logPosition {
 	if p.at.Equal(at) {
 		return logPosition{at, p.lines + 1}

@@ -64,7 +64,6 @@ func (s *modelUpload) publicImageName(pkg config.Package) string {
 	return s.model.Config.Redact(pkg.Location)
 }
 
-// clusterMembers returns the members of the cluster, and caches them.
 func (s *modelUpload) clusterMembers(ctx context.Context) ([]api.Member, error) {
 	for patience := s.newBackoff(lostReplyTimeout); len(s.members) == 0; { // retry, because a node that has just started knows no members yet
 		m, err := s.API.Members(ctx)
@@ -91,7 +90,6 @@ func (s *imageUpload) request() api.ImageRequest {
 	return api.ImageRequest{System: s.system, Service: s.svc.Name, Platform: s.platform}
 }
 
-// ensureUploaded makes sure that the node has the image, and returns the image's package.
 func (s *imageUpload) ensureUploaded(ctx context.Context) (k pack.Known, err error) {
 	req, get := s.request(), s.uploadFromFile
 	if s.pkg.Registry {

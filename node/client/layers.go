@@ -76,7 +76,6 @@ func (s *imageUpload) sendLayers(ctx context.Context, o *pack.Original, digests 
 	return sent, nil
 }
 
-// withDownloadProgress runs get, and reports its progress as the download of the service's image.
 func (s *imageUpload) withDownloadProgress(ctx context.Context, get func(progress func(came, total int64)) error) error {
 	m := s.beginTask("getting the image of " + s.svc.Name)
 	defer m.end()

@@ -59,7 +59,6 @@ func (c *Client) Upload(ctx context.Context, m *Model, opts UploadOptions) (*Cha
 	return &Change{Request: api.PlanRequest{System: s.system, Kind: api.KindDeploy, Files: m.Source.Files, Packages: s.trees, Images: s.versions}, Warnings: s.notes}, nil
 }
 
-// modelUpload holds the state of one call of Client.Upload.
 type modelUpload struct {
 	*Client
 	model   *Model
@@ -206,7 +205,6 @@ func stageFile(path string, stage *upload.Stage) error {
 	return stage.Chmod(info.Name(), info.Mode().Perm())
 }
 
-// downloadError adds the position in the model to the error of a download.
 func downloadError(svc *config.Service, pkg config.Package, err error) error {
 	e := &api.Error{Code: api.CodeInvalidModel, Where: config.Line(pkg.Range), Message: fmt.Sprintf("package of service %q: %v", svc.Name, err)}
 	var other *pack.DigestError
@@ -296,7 +294,6 @@ func (s *modelUpload) build(ctx context.Context, svc *config.Service, pkg config
 	return "", buildError(svc, errors.New("the build ended without a result"))
 }
 
-// buildError adds the service's name and its position in the model to the error of a build.
 func buildError(svc *config.Service, err error) error {
 	e := *asAPIError(err)
 	if e.Where == "" {

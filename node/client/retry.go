@@ -19,7 +19,6 @@ const (
 	instanceHealthyTimeout = 5 * time.Second
 )
 
-// isTransient reports whether an error may go away after a leader election or an agent restart.
 func isTransient(err error) bool {
 	code := api.CodeOf(err)
 	return code == api.CodeUnreachable || code == api.CodeNoQuorum

@@ -51,7 +51,6 @@ func runOutcome(status api.Status, job string, generation uint64) (string, error
 		Err: api.Error{Code: api.CodeFailed, Where: job, Message: fmt.Sprintf("job %s failed on %s: %s", job, in.Node, in.Run.Reason)}}
 }
 
-// logCursor records how much of a job's log has been passed on.
 type logCursor struct {
 	since   time.Time // all lines before this time were passed on
 	streams map[string]logPosition

@@ -29,7 +29,6 @@ func (c *Client) Watch(ctx context.Context, d *Deployment) (api.WatchEvent, erro
 	return w.last, w.outcomeError()
 }
 
-// watcher holds the state of one call of Client.Watch.
 type watcher struct {
 	*Client
 	d      *Deployment
@@ -64,7 +63,6 @@ func (w *watcher) stream(ctx context.Context) (err error) {
 	}
 }
 
-// handleEvent records an event, passes it to Progress.Status, and reports whether it is the last one.
 func (w *watcher) handleEvent(ev api.WatchEvent) bool {
 	over := ev.Done || w.d.Until != nil && w.d.Until(ev)
 	if len(w.d.Services) > 0 {

@@ -7,7 +7,6 @@ import (
 	"github.com/isonomia-mesh/isonomia/model/state"
 )
 
-// newerSurveyTimeout is how long Newer waits for managers that do not answer.
 const newerSurveyTimeout = 1500 * time.Millisecond
 
 // Newer returns the newest State that a manager knows to be committed; nil if none that answers knows more than this node.

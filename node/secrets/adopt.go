@@ -57,3 +57,13 @@ func (v *Vault) AdoptKeys(ctx context.Context, component string, keys [][32]byte
 	}
 	return err
 }
+
+// SnapshotKeys returns those keys of a component's snapshots that the managers' keys open. s may be another cluster's.
+func SnapshotKeys(s *state.State, managers [][]byte, component string) (all [][32]byte) {
+	for _, k := range s.Keys.At(component).Keys {
+		if key := keyring.Keys(managers).Open(k.Managers, statePurpose(component, k.Number)); len(key) == 32 {
+			all = append(all, [32]byte(key))
+		}
+	}
+	return all
+}

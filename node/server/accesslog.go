@@ -28,14 +28,12 @@ const (
 	cursorStartTimeKey = "_"                   // key of the first request's time in a cursor; no node can have this name
 )
 
-// accessQuery is the access log query that is sent to every node.
 type accessQuery struct {
 	accesslog.Query
 	// Cursors has each node's position by its name, and under cursorStartTimeKey the time of the first request.
 	Cursors url.Values
 }
 
-// accessPage is one node's answer to an accessQuery.
 type accessPage struct {
 	Entries    []accesslog.Entry
 	End        accesslog.Cursor

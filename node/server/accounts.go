@@ -46,7 +46,6 @@ func (n *deploys) checkLoginAccounts(ctx context.Context, s *state.State, p *pla
 	return nil
 }
 
-// readAccounts returns the accounts of this machine.
 func readAccounts(context.Context, struct{}) (accounts []rights.Account, err error) {
 	entries, err := user.ParsePasswdFile("/etc/passwd")
 	for _, e := range entries {

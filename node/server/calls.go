@@ -157,7 +157,6 @@ func (n *Server) skipReasonIfUnresponsive(id string) string {
 	return ""
 }
 
-// nodesByName returns the ids of all nodes, sorted by name.
 func nodesByName(s *state.State) (ids []string) {
 	for id := range s.Nodes.All() {
 		ids = append(ids, id)

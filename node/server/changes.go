@@ -59,7 +59,6 @@ func (n *Server) changeEvent() api.ChangeEvent {
 	return ev
 }
 
-// watchHealth signals changes outside State that the caller may see, from its return until ctx ends.
 func (n *Server) watchHealth(ctx context.Context) <-chan struct{} {
 	look := func() (sum uint64, next time.Time) {
 		digests, next := n.pollHealth(context.WithoutCancel(ctx)) // not cancellable, because other clients share the result

@@ -41,7 +41,6 @@ func (n *Server) getServiceTargets(r *http.Request) (any, error) {
 	return groups, nil
 }
 
-// getServiceMetrics passes on what an instance serves at its metrics path.
 func (n *Server) getServiceMetrics(w http.ResponseWriter, r *http.Request, instance string) {
 	ctx, cancel := context.WithTimeout(r.Context(), scrapeTimeout)
 	defer cancel()

@@ -45,7 +45,6 @@ func takesConnections(s *state.State, r state.Instance) bool {
 	return mayServe(s, r) && (r.Phase == state.Active || r.Phase == state.Sleeping)
 }
 
-// forwardPort is a service's port, with the addresses at which the instance's node reaches it.
 type forwardPort struct {
 	api.ForwardPort
 	hosts  []string // tried in order; empty if the port is inside a container

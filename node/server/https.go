@@ -34,7 +34,6 @@ func (n *Server) ownListener(context.Context, struct{}) (health.Listener, error)
 	return health.Listener{}, nil
 }
 
-// askListeners asks the nodes that are up and have announced a listener.
 func (n *Server) askListeners(ctx context.Context, s *state.State) (listeners map[string]health.Listener, missing map[string]string) {
 	nodes := slices.DeleteFunc(presentNodes(s), func(id string) bool {
 		return s.Nodes.At(id).Attributes[access.AttrHTTPS] == "" || n.skipReasonIfUnresponsive(id) != ""

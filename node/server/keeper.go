@@ -11,7 +11,6 @@ import (
 	"github.com/isonomia-mesh/isonomia/node/internal/api/rpc"
 )
 
-// oldKeepers returns the sorted names of the nodes that are up and have state.OldKeeper.
 func oldKeepers(s *state.State) (names []string) {
 	for _, n := range s.Nodes.All() {
 		if n.HasOldKeeper() && !n.Down && !n.Left && !n.Removed {
@@ -25,7 +24,6 @@ func oldKeepers(s *state.State) (names []string) {
 // How long, and how often, upgradeKeeper looks for the announcement of the new keeper, on which the next plan depends.
 const keeperAnnounceTimeout, keeperAnnouncePollInterval = 10 * time.Second, 20 * time.Millisecond
 
-// upgradeKeeper has a node replace its old keeper.
 func (n *Server) upgradeKeeper(ctx context.Context, req api.UpgradeKeeperRequest) (out api.KeeperUpgrade, err error) {
 	_, node, err := n.memberNow(ctx, req.Node)
 	switch {

@@ -13,7 +13,6 @@ const (
 	maxLabelBytes = 200
 )
 
-// boundedLabels returns the labels of a request that fit into the log.
 func boundedLabels(requested map[string]string) (labels map[string]string) {
 	for _, service := range state.SortedKeys(requested) {
 		if len(labels) == maxLabels || len(service) > state.MaxNameLength || len(requested[service]) > maxLabelBytes {

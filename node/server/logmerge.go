@@ -123,7 +123,6 @@ func mergeLogs(all []logLines) logLines {
 	}
 }
 
-// lastLines returns the last n lines.
 func lastLines(all logLines, n int) (last []api.LogLine) {
 	for l := range all {
 		if last = append(last, l); len(last) > n {

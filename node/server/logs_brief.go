@@ -33,7 +33,6 @@ func parseLifecycleLine(line logs.Line) (_ lifecycleLine, ok bool) {
 	return lifecycleLine{module: module}, verb == "started"
 }
 
-// logStyle says how the keeper's lines in the log of one service are shown.
 type logStyle struct {
 	brief       bool // see api.LogQuery
 	isScheduled bool // the service is a job with a schedule, which the keeper runs like a server

@@ -16,7 +16,6 @@ import (
 
 // This file joins the logs of several services on one node.
 
-// newLogScanInterval is how often a followed system is searched for services that have come since.
 const newLogScanInterval = time.Second
 
 func (q logQuery) isOfOneService() bool { return q.service != "" && !strings.Contains(q.service, ",") }
@@ -41,7 +40,6 @@ func (n *streams) checkServicesExist(ctx context.Context, q logQuery) error {
 	return nil
 }
 
-// loggedServices returns the services of a query that have a log on this node.
 func (n *streams) loggedServices(q logQuery) (services []string) {
 	files, _ := os.ReadDir(agent.LogDir(n.dir, q.system)) // missing if nothing has run here
 	asked := strings.Split(q.service, ",")
@@ -53,7 +51,6 @@ func (n *streams) loggedServices(q logQuery) (services []string) {
 	return services
 }
 
-// localLogLines returns the newest lines of this node.
 func (n *streams) localLogLines(ctx context.Context, q logQuery) logLines {
 	if q.isOfOneService() {
 		return n.serviceLines(ctx, q)

@@ -4,7 +4,10 @@ import (
 	"fmt"
 	"net/http"
 
+	"github.com/isonomia-mesh/isonomia/internal/graph"
+	"github.com/isonomia-mesh/isonomia/model/plan"
 	"github.com/isonomia-mesh/isonomia/node/api"
+	"github.com/isonomia-mesh/isonomia/node/view"
 )
 
 func (n *Server) getModel(r *http.Request) (any, error) {
@@ -27,4 +30,25 @@ func (n *Server) getModel(r *http.Request) (any, error) {
 		return nil, &api.Error{Code: api.CodeNotFound, Message: missing, Hint: "See isonomia history."}
 	}
 	return api.Model{System: system, Generation: in.Last, At: in.At, By: in.By, Files: in.Source.Files, Scaled: in.Scaled, Undeployed: in.Excluded}, nil
+}
+
+// getGraph describes a system from State alone. As in status, a system that was never deployed is an empty one.
+func (n *Server) getGraph(r *http.Request) (any, error) {
+	s, _, err := n.stateFor(r)
+	if err != nil {
+		return nil, err
+	}
+	system := systemOf(r.URL.Query().Get("system"))
+	in, _ := s.Intent(system, s.Systems.At(system).Intent)
+	in.System = system
+	m, diags := plan.StoredModel(ParseModel, s, in)
+	if diags.HasErrors() { // the diagnostics would quote the model to a reader
+		return nil, &api.Error{Code: api.CodeInvalidModel, Message: fmt.Sprintf("this node cannot read the model of system %q", system), Hint: "Deploy it again, or ask another node."}
+	}
+	var instances []api.Instance
+	still := s.Still()
+	for _, instance := range view.Listed(s, system) {
+		instances = append(instances, view.Instance(still, instance, nil))
+	}
+	return graph.Labelled(graph.OfState(s, in, m, instances), m, view.Labels(s, system)), nil
 }

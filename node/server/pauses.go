@@ -37,7 +37,6 @@ func (n *deploys) confirmPauses(ctx context.Context, s *state.State, p *plan.Pla
 	p.ExplainPauses(s, hasFiles)
 }
 
-// instancesWithFiles returns those of the instance keys that have files on this node.
 func (n *deploys) instancesWithFiles(_ context.Context, keys []string) (found []string, _ error) {
 	s := n.fsm.State()
 	for _, key := range slices.Compact(slices.Sorted(slices.Values(keys))) {

@@ -19,7 +19,6 @@ func apiPromotion(s *state.State, component string, heir state.Replica) *api.Pro
 		Mirror: state.IsMirror(component), Unconfirmed: heir.Problem == reconcile.Unconfirmed}
 }
 
-// describePromotedData names the data that moves to another node in a promotion.
 func describePromotedData(r state.Instance) string {
 	if r.IsMirror() {
 		return "all mirrored data and the services that use it"

@@ -12,7 +12,6 @@ import (
 	"github.com/isonomia-mesh/isonomia/node/internal/net/proxy"
 )
 
-// maxTallyPeriods is the most periods of request counts that another node may ask for in one query.
 const maxTallyPeriods = 100
 
 // Tally adds up the recent request counts of all ingress nodes that answer.

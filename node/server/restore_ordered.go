@@ -57,7 +57,6 @@ func planRestore(s *state.State, system string, req api.PlanRequest) (change, er
 	return planMove(s, p, why)
 }
 
-// planMove returns the deployment that carries out a restore or switchover onto a specific node.
 func planMove(s *state.State, p reconcile.RestorePlan, why string) (change, error) {
 	system, name, to := p.Instance.System, p.Instance.Service, s.Nodes.At(p.Node)
 	in, _ := s.Intent(system, s.Systems.At(system).Intent)
@@ -159,7 +158,6 @@ func (n *Server) beginChange(ctx context.Context, req api.PlanRequest, by string
 	}
 }
 
-// servicesStoppedByRestores returns the services that some restores stop.
 func servicesStoppedByRestores(s *state.State, plans []reconcile.RestorePlan) (services []string) {
 	for _, p := range plans {
 		services = append(services, p.Instance.Service)

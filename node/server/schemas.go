@@ -69,7 +69,6 @@ func (n *deploys) fetchAll(ctx context.Context, packages map[string]string) erro
 	return nil
 }
 
-// skippedMigrationWarnings warns of migrations that a new database would get, and an existing one does not.
 func skippedMigrationWarnings(plans []api.SQLPlan) (warnings []string) {
 	for _, p := range plans {
 		if i := slices.IndexFunc(p.LeftOut, func(f api.SQLFile) bool { return f.Note == string(migration.TooEarly) }); i >= 0 {

@@ -19,7 +19,6 @@ import (
 // A sequence is a list of ordinary requests that outlives its client. Each step goes through the API as the caller's own
 // request would, so it needs the same right, and is audited.
 
-// stepRetryDelay is the pause before a step that has waited for the cluster is tried again.
 const stepRetryDelay = time.Second
 
 // precondition reports whether a step of a sequence may begin, or returns an error if it never can.
@@ -155,7 +154,6 @@ func performStep(handler http.Handler, r *http.Request, step api.Step) api.StepR
 	return api.StepResult{Failure: failure}
 }
 
-// bufferedAnswer is an http.ResponseWriter that keeps the status and the body.
 type bufferedAnswer struct {
 	bytes.Buffer
 	status int

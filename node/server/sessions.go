@@ -103,7 +103,6 @@ func (n *Server) contextWhile(ctx context.Context, inst state.Instance, holds fu
 	return ctx, func() { cancel(nil) }
 }
 
-// upgradedConn is the connection of a request, after the answer 101.
 type upgradedConn struct {
 	io.Reader
 	io.WriteCloser

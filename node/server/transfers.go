@@ -36,7 +36,6 @@ func (n *Server) getTransfers(r *http.Request) (any, error) {
 	return all, nil
 }
 
-// proposedPackages returns the packages of a system's proposals that this node is handling.
 func (n *deploys) proposedPackages(system string) (trees []string) {
 	for key := range n.proposed.Range {
 		if req := key.(*api.PlanRequest); systemOf(req.System) == system {

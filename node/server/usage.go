@@ -36,7 +36,6 @@ func (n *Server) newMeter() *usage.Meter {
 		}})
 }
 
-// presentNodes returns the sorted ids of the members that have not left.
 func presentNodes(s *state.State) (ids []string) {
 	for id, node := range s.Nodes.All() {
 		if !node.Left && !node.Removed {
@@ -59,7 +58,6 @@ func (n *Server) nodeParam(r *http.Request) (string, error) {
 	return node.ID, nil
 }
 
-// shownSystems returns whether a system is one that the caller asks for and may see.
 func shownSystems(r *http.Request, s *state.State) func(system string) bool {
 	only := r.URL.Query().Get("system")
 	return func(system string) bool {

@@ -180,7 +180,6 @@ func sortedUnique(names []string) []string {
 	return slices.Compact(names)
 }
 
-// maxListedNames is the most names that a sentence lists before it says "and N more".
 const maxListedNames = 3
 
 func joinNamesBriefly(names []string) string {
@@ -193,7 +192,6 @@ func joinNamesBriefly(names []string) string {
 	return strings.Join(names, "")
 }
 
-// namesWithVerb returns names with the verb that agrees with them.
 func namesWithVerb(names []string, singular, plural string) string {
 	if len(names) == 1 {
 		return names[0] + " " + singular

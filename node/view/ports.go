@@ -40,7 +40,6 @@ func Reach(s *state.State, res state.Reservation) *api.Reach {
 	return nil
 }
 
-// publishedHosts returns the hosts of the ingresses that lead to a port.
 func publishedHosts(s *state.State, port state.Reservation) (hosts []string) {
 	for _, in := range s.Systems.At(port.System).Ingresses() {
 		if slices.ContainsFunc(in.Backends(), func(b state.IngressBackend) bool { return b.Service == port.Service && b.Port == port.Name }) {
@@ -50,7 +49,6 @@ func publishedHosts(s *state.State, port state.Reservation) (hosts []string) {
 	return hosts
 }
 
-// closedPorts returns the virtual ports of an instance's closed ports, by name.
 func closedPorts(r state.InstanceSpec) map[string]int {
 	if r.Network == nil {
 		return nil

@@ -31,7 +31,6 @@ func isPrimary(s *state.State, r state.Instance) bool {
 	return r.Replicates && s.Replication.At(r.CustodyKey()).Primary == r.Node && (r.Phase.Alive() || r.Phase == state.Lost)
 }
 
-// systemReplicas returns the replicas of a system, sorted by service and node.
 func systemReplicas(s *state.State, system string, seen map[string]agent.Observation) (out []api.Replica) {
 	for component, all := range s.Replication.Prefix(system + "/") {
 		lags := Lags(s, seen)[component]

@@ -11,7 +11,6 @@ import (
 	"github.com/isonomia-mesh/isonomia/node/api"
 )
 
-// shortIDLength is how many digits of a package id are shown.
 const shortIDLength = 12
 
 // AddVersions adds to a status the current deployment and each instance's version. It parses models only if there are images.

@@ -71,7 +71,6 @@ func PreviewOf(ctx context.Context, dir string, objects *tree.Writer, opts ScanO
 
 var errPreviewLimitReached = errors.New("enough files were seen")
 
-// previewWalk is the state of one call of PreviewOf.
 type previewWalk struct {
 	Preview
 	maxEntries uint64
@@ -80,7 +79,6 @@ type previewWalk struct {
 	clones     *cloneSet
 }
 
-// add counts one directory entry in the preview.
 func (p *previewWalk) add(dir *os.File, rel string, x *item) error {
 	if p.Entries++; p.Entries > p.maxEntries || p.Entries%atOnce == 0 && time.Now().After(p.deadline) {
 		return errPreviewLimitReached

@@ -38,7 +38,6 @@ func (d *scanDir) recordDamagedEntry(x *item) {
 	d.leave(what)
 }
 
-// underlyingErrno returns the bare errno of a disk damage error, without its path.
 func underlyingErrno(err error) error {
 	errno, _ := errors.AsType[unix.Errno](err)
 	return errno

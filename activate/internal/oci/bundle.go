@@ -36,7 +36,6 @@ const (
 // Bundle is the OCI bundle directory of one start of a container. It is named after the start's cgroup v2.
 type Bundle struct{ Cgroup string }
 
-// keeperBundlesDir returns the directory with the bundles of the keeper that has this root of control groups.
 func keeperBundlesDir(root string) string { return filepath.Join(bundlesDir, filepath.Base(root)) }
 
 func (b Bundle) path(name string) string {
@@ -171,7 +170,6 @@ func (b Bundle) command(log string, args ...string) []string {
 	return slices.Concat([]string{runtime, "--root", b.path(stateDir), "--log", log, "--log-format", "json"}, args, []string{containerID})
 }
 
-// runtimeError is an error in the runtime's own words.
 type runtimeError string
 
 func (e runtimeError) Error() string { return string(e) }

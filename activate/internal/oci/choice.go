@@ -37,7 +37,6 @@ type Choice struct {
 	Err     error  // why the runtimes before it failed
 }
 
-// runtimeChooser runs one trial at a time, and remembers the last.
 type runtimeChooser struct {
 	try func(runtime, dir string) error
 

@@ -130,7 +130,6 @@ func (c Config) sysctls() map[string]string {
 	return all
 }
 
-// kernelFSMount returns the mount of a file system that the kernel makes.
 func kernelFSMount(kind, at string, options ...string) specs.Mount {
 	for _, right := range []string{"suid", "exec", "dev"} {
 		if !slices.Contains(options, right) {
@@ -193,4 +192,18 @@ func rlimits(ulimits string, most func(name string) uint64) (list []specs.POSIXR
 		}
 	}
 	return list
+}
+
+// pingRange adapts a value of net.ipv4.ping_group_range to a mapping of groups. The kernel refuses an end that is not mapped, and
+// compares the node's ids. The main group has the lowest of those, so a range that contains it must begin with it. Such a range
+// then also admits the groups below its written start.
+func (m Mapping) pingRange(written string) string {
+	var first, last uint32
+	if _, err := fmt.Sscan(written, &first, &last); err != nil {
+		return written // the kernel reports the mistake
+	}
+	if last = min(last, IDs-1); first <= m.Main && m.Main <= last {
+		first = m.Main
+	}
+	return fmt.Sprintf("%d %d", first, last)
 }

@@ -43,7 +43,6 @@ func init() {
 	}
 }
 
-// runAsInit runs a command, forwards signals to it, reaps orphans, and returns its exit code.
 func runAsInit(argv []string) int {
 	const cannotRun, pendingSignals = 127, 64
 	signals := make(chan os.Signal, pendingSignals)

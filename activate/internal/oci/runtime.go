@@ -80,7 +80,6 @@ func isCgroup2(dir string) bool {
 	return unix.Statfs(dir, &st) == nil && st.Type == unix.CGROUP2_SUPER_MAGIC
 }
 
-// splitCgroup returns the mount point of a cgroup v2, and its path below that.
 func splitCgroup(dir string) (mount, path string) {
 	for mount = dir; isCgroup2(filepath.Dir(mount)); {
 		mount = filepath.Dir(mount)

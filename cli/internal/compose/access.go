@@ -149,7 +149,6 @@ func (t *translator) writeHostNetworkPorts(s *service) {
 	}
 }
 
-// convertDeviceMount adds a bind mount of a device file to the service's devices, and reports whether it did.
 func (t *translator) convertDeviceMount(s *service, m mount) bool {
 	device, ok := rights.ParseDevice(m.Source + ":" + m.Target)
 	if m.Type != types.VolumeTypeBind || !ok || slices.Contains([]string{"null", "zero", "random", "urandom", "log"}, path.Base(device.From)) {

@@ -8,7 +8,6 @@ import (
 	"github.com/isonomia-mesh/isonomia/model/state"
 )
 
-// isReplicatedPostgres reports whether the service is a PostgreSQL server that Isonomia replicates, instead of a container.
 func (s *service) isReplicatedPostgres() bool { return s.database.values != nil }
 
 // writeDatabase translates the database key of x-isonomia, which either names an engine or configures PostgreSQL replicas.

@@ -18,7 +18,6 @@ func DockerfileBuild(file, tag string) *Build {
 	return &Build{Tag: tag, Context: filepath.Dir(file), flags: []string{"--file=" + file}}
 }
 
-// isBinary reports whether a file is binary, to distinguish an archive such as dockerfile.tar from a Dockerfile.
 func isBinary(file string) bool {
 	const enough = 4 << 10
 	f, err := os.Open(file)

@@ -235,7 +235,6 @@ func (d *yamlDocuments) value(n *yaml.Node, steps ...string) *yaml.Node {
 	return n
 }
 
-// valuesAt returns the values that all documents have at a key path.
 func (d *yamlDocuments) valuesAt(at ...string) (texts []string) {
 	for _, doc := range d.all {
 		for _, n := range yamlItems(d.value(doc.root, at...)) {

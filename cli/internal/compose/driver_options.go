@@ -40,7 +40,6 @@ func (t *translator) convertFileSystemVolume(m mount, given types.Options) mount
 	return m
 }
 
-// countMounts returns how often a named volume is mounted in the project, including through volumes_from.
 func (t *translator) countMounts(volume string) (count int) {
 	for _, s := range t.services {
 		for _, v := range s.Volumes {

@@ -40,7 +40,6 @@ func (t *translator) skipEngineSocket(s *service, m mount) bool {
 	return true
 }
 
-// hasMountAt reports whether a deployed service mounts a volume, package or host path at target.
 func (d *lastDeployment) hasMountAt(service, target string) bool {
 	_, block, _ := strings.Cut(d.Model, "\nservice \""+service+"\" {\n")
 	block, _, _ = strings.Cut(block, "\n}\n")

@@ -54,7 +54,6 @@ func blockAttributeNames(block string) (names []string) {
 	return names
 }
 
-// copyAttributes writes the given x-isonomia keys to the model, as attributes of the same names.
 func (t *translator) copyAttributes(s extensionMap, keys ...string) {
 	for _, key := range keys {
 		if s.has(key) {
@@ -169,7 +168,6 @@ func normalizeArchitecture(name string) string {
 	return cmp.Or(map[string]string{"x86_64": "amd64", "aarch64": "arm64"}[name], name)
 }
 
-// ingressEntry is one item of the ingress list in a service's x-isonomia.
 type ingressEntry struct {
 	extensionMap
 	service    string

@@ -35,7 +35,6 @@ func (t *translator) resolveIngressReferences(e *ingressEntry) {
 	}
 }
 
-// addStaticFilesPackage adds a package for a directory that the ingress serves, and returns the package's name.
 func (t *translator) addStaticFilesPackage(at keyPath, dir string) string {
 	shown := t.displayPath(dir)
 	if t.recordPathKind(dir) != directoryPath {
@@ -77,7 +76,6 @@ func (t *translator) resolveForwardAuth(e *ingressEntry, address string) {
 	e.auth, e.values["forward_auth"] = servicePort{s.name, port}, fmt.Sprintf("%s:%s/%s", s.name, portName(port), path)
 }
 
-// ingressPorts returns the service's ports that ingress entries use, each with the key path of the first such entry.
 func (t *translator) ingressPorts(s *service) map[int]keyPath {
 	ports := map[int]keyPath{}
 	for _, owner := range t.services {

@@ -63,7 +63,6 @@ type storedPassword struct {
 	Value  []byte `json:"value,omitempty"`
 }
 
-// envFileUse says whether an env file belongs to the project, an included project or a service.
 type envFileUse string
 
 const (

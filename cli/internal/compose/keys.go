@@ -10,7 +10,6 @@ import (
 	"github.com/isonomia-mesh/isonomia/model/suggest"
 )
 
-// keySupport says whether a Compose key works, has no effect, or is refused.
 type keySupport string
 
 const (
@@ -176,7 +175,6 @@ func findUnsupportedKeys(value any, at keyPath, parent string) (found []unsuppor
 	return found
 }
 
-// reportUnsupportedKeys adds an error or warning for each unsupported key, except in parts of the project that are not deployed.
 func (p *Project) reportUnsupportedKeys(found []unsupportedKey) {
 	used := p.spec.WithoutUnnecessaryResources()
 	deployed := map[string][]string{"services": used.ServiceNames(), "volumes": used.VolumeNames(), "networks": used.NetworkNames(), "configs": used.ConfigNames()}

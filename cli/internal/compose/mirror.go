@@ -60,7 +60,6 @@ func normalizeSize(value any) string {
 	return formatSize(bytes)
 }
 
-// refuseWithoutMirror reports an error for mirror_free and strict, which are valid only together with mirror.
 func (t *translator) refuseWithoutMirror(layers []extensionMap) {
 	if free := firstLayerWithKey(layers, keyMirrorFree); free.has(keyMirrorFree) {
 		t.fail(free.at.in(keyMirrorFree), "Add mirror: true.", "mirror_free sets the free space on a mirror's disk, but there is no mirror")
@@ -70,7 +69,6 @@ func (t *translator) refuseWithoutMirror(layers []extensionMap) {
 	}
 }
 
-// warnOfUnusedMirror warns of each mirror setting in the Compose file that results in no mirror in the parsed model.
 func (t *translator) warnOfUnusedMirror() {
 	const (
 		needsVolume = "Mount a named volume at the path where the service keeps its data. Volumes that an image declares are mirrored too, but config check cannot see them."

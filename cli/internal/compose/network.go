@@ -165,7 +165,6 @@ func (t *translator) addPublishedPort(s *service, given types.ServicePortConfig,
 	ports[target] = p
 }
 
-// declaredPorts returns the container ports that a service lists under ports and expose.
 func declaredPorts(s *types.ServiceConfig) []int {
 	targets := slices.Clone(s.Expose)
 	for _, p := range s.Ports {

@@ -9,6 +9,9 @@ import (
 	"strings"
 
 	"github.com/compose-spec/compose-go/v2/types"
+
+	"github.com/isonomia-mesh/isonomia/model/rights"
+	"github.com/isonomia-mesh/isonomia/node/api"
 )
 
 // applyDriverOptions converts a volume with driver_opts into the bind mount or tmpfs that they describe. Other mounts are returned unchanged.
@@ -56,7 +59,6 @@ func (t *translator) createsHostPath(s *service, m mount) bool {
 	return t.project.WritableFiles && !s.isReplicatedPostgres() && m.device == "" && (m.Bind == nil || bool(m.Bind.CreateHostPath))
 }
 
-// writeHostPaths writes the run block's attributes for the host paths that addHostPathMount has collected.
 func (t *translator) writeHostPaths(s *service) {
 	t.setIfNonZero(s.at.in("volumes"), "local_time", s.localTime)
 	if t.setIfNonZero(s.at.in("volumes"), "mounts", s.nodeMounts); len(s.nodeMounts) == 0 {
@@ -72,4 +74,18 @@ func (t *translator) writeHostPaths(s *service) {
 	shared := nearest("shared_paths")
 	t.setIfNonZero(shared.at.in("shared_paths"), "shared_paths", asList(shared.values["shared_paths"]))
 	t.copyAttributes(nearest("path_owners"), "path_owners")
+}
+
+// mountsNullDevice takes a bind mount of /dev/null, which hides a file or discards a log, as a device. It reports whether it has
+// done so. A service that is deployed with a mount at that path keeps the mount until the service changes.
+func (t *translator) mountsNullDevice(s *service, m mount) bool {
+	device, ok := rights.ParseDevice(m.Source + ":" + m.Target)
+	if !ok || device.From != "/dev/null" || !t.project.WritableFiles || s.isReplicatedPostgres() {
+		return false
+	}
+	if t.project.deployed.hasMountAt(s.name, m.Target) && !t.shouldApplyOptional(s, func(api.ContainerRights) bool { return true }) {
+		return false
+	}
+	s.devices = append(s.devices, device.String())
+	return true
 }

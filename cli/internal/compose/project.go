@@ -254,7 +254,6 @@ func resolvePath(dir, path string) string {
 	return filepath.Join(dir, path)
 }
 
-// relativeInside returns path relative to dir, with slashes, and reports whether path is dir or inside it.
 func relativeInside(dir, path string) (string, bool) {
 	rel, err := filepath.Rel(dir, path)
 	return filepath.ToSlash(rel), err == nil && filepath.IsLocal(rel)

@@ -15,7 +15,6 @@ import (
 
 const maxDiagnostics = 1000
 
-// diagnosticReport collects errors and warnings with their positions in the YAML files.
 type diagnosticReport struct {
 	docs        *yamlDocuments
 	diagnostics config.Diagnostics
@@ -137,7 +136,6 @@ var (
 	secretAdvicePattern  = lazyRegexp(`better \w+ secret set [^,]+, and secret\.\S+ in the model`)
 )
 
-// yamlPosition returns the position in the Compose files from which a line of the model was generated.
 func (m *Model) yamlPosition(line int) config.Range {
 	if line < 1 || line > len(m.origins) {
 		return config.Range{}

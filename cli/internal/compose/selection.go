@@ -22,7 +22,6 @@ type Selection struct {
 	KeepsOthers, KeepsOrphans bool
 }
 
-// modelBlock is the text of one service block or ingress block in a generated model.
 type modelBlock struct {
 	name    string
 	lines   []string
@@ -145,7 +144,6 @@ func (s *blockSelector) hasWithheldChanges(name string) bool {
 	return s.project.fromCluster && !d.Down && slices.Contains(d.Unapplied, name) && !s.isNamed(name)
 }
 
-// deployedBlocks returns the deployed model's blocks, without services that have since been undeployed.
 func (t *translator) deployedBlocks() modelBlocks {
 	d := t.project.deployed
 	if d.Model == "" || d.Down {

@@ -35,7 +35,6 @@ type storageService struct {
 	data          Data
 }
 
-// mount is one item of a service's volumes list.
 type mount struct {
 	types.ServiceVolumeConfig
 	at     keyPath
@@ -294,7 +293,6 @@ func (t *translator) readPrivateFile(at keyPath, file string) (raw string, priva
 	return raw, err == nil && (isKept || slices.Contains(t.privateFiles(), file) || strings.HasPrefix(filepath.Base(file), ".env") || strings.Contains(raw, "PRIVATE KEY-----"))
 }
 
-// fileSecretPrefix begins the name of each secret that is created from a mounted file.
 const fileSecretPrefix = "file"
 
 func (t *translator) writeContentMount(at keyPath, target string, text hclExpression, mode *types.FileMode) {

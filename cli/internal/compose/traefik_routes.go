@@ -9,7 +9,6 @@ import (
 	"strings"
 )
 
-// traefikRoute is one combination of host and path that a Traefik router matches.
 type traefikRoute struct {
 	requestMatch
 	*traefikRouter

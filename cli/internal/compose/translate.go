@@ -60,7 +60,6 @@ type Model struct {
 	tracked     *trackedFiles // nil unless FindEdits was called
 }
 
-// translator holds the working state while one Model is generated from a Project.
 type translator struct {
 	*Model
 	diagnosticReport
@@ -232,7 +231,6 @@ func (t *translator) reserveName(at keyPath, name, owner string) {
 	t.nameOwners[name] = owner
 }
 
-// hclExpression is HCL source code, which is written to the model without quoting.
 type hclExpression string
 
 func (t *translator) writeLine(at keyPath, text string) {

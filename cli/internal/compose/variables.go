@@ -131,7 +131,6 @@ func (p *Project) substitute(text string, lookup template.Mapping) (string, erro
 	return out, err
 }
 
-// variablesWithoutDefault returns the variables that a text uses as $NAME or ${NAME}.
 func variablesWithoutDefault(text string) (names []string) {
 	for _, found := range plainVariablePattern().FindAllStringSubmatch(text, -1) {
 		names = append(names, found[1]+found[2])
@@ -174,7 +173,6 @@ func (p *Project) environment(opts Options, concealed bool) types.Mapping {
 	return p.shell.Clone().Merge(env)
 }
 
-// changedValues returns the variables that an env file has added or changed.
 func changedValues(before, after types.Mapping) types.Mapping {
 	changed := after.Clone()
 	maps.DeleteFunc(changed, func(name, value string) bool {

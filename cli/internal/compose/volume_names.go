@@ -102,7 +102,6 @@ func (t *translator) ownerOfName(name string, rivals []*volumeNameClaim) string 
 	return mounted[0].label
 }
 
-// declaresVolume reports whether the Compose file declares a volume with this label, even if only a disabled profile mounts it.
 func (t *translator) declaresVolume(written string) bool {
 	return slices.ContainsFunc(t.project.spec.VolumeNames(), func(key string) bool { return label.Volume(key) == written })
 }
@@ -118,7 +117,6 @@ func (d *lastDeployment) mountsVolume(name string, mounts [][2]string) bool {
 	})
 }
 
-// bindsOf returns the volumes and files that a service mounts in the deployed model.
 func (d *lastDeployment) bindsOf(service string) []state.Bind {
 	if d.parsed == nil {
 		parsed, _ := config.ParseKnown(state.Source{Files: map[string][]byte{ModelFile: []byte(d.Model)}}) // an invalid model mounts nothing

@@ -112,7 +112,6 @@ func Harmless(r rune) rune {
 	return r
 }
 
-// frameWriter writes boxes and the nested frames around them, in one output format.
 type frameWriter interface {
 	open(depth int, title string)
 	box(depth int, b Box)

@@ -160,7 +160,6 @@ var (
 	unitQuotedPattern = regexp.MustCompile(`'([^']*)'|"([^"]*)"`)
 )
 
-// unitSettings iterates over the key=value lines of a systemd unit, in all sections.
 func unitSettings(text string) iter.Seq2[string, string] {
 	return func(yield func(key, value string) bool) {
 		for line := range strings.Lines(strings.ReplaceAll(text, "\\\n", " ")) {

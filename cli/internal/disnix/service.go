@@ -18,7 +18,6 @@ import (
 var nixPlatforms = map[string]string{"x86_64-linux": "linux/amd64", "i686-linux": "linux/386", "aarch64-linux": "linux/arm64", "armv6l-linux": "linux/arm",
 	"armv7l-linux": "linux/arm", "riscv64-linux": "linux/riscv64", "powerpc64le-linux": "linux/ppc64le", "s390x-linux": "linux/s390x"}
 
-// convertedService describes what a Disnix service becomes in the model.
 type convertedService struct {
 	typ           string
 	packageSubdir string            // the subdirectory of the store path that becomes the package

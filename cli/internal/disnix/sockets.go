@@ -52,7 +52,6 @@ func (c *converter) withSockets(p processSpec, file string) (processSpec, error)
 	return p, nil
 }
 
-// parseSocketUnit reads a socket unit that passes its listening sockets to one process.
 func parseSocketUnit(text string) (u socketUnit, _ error) {
 	for key, value := range unitSettings(text) {
 		switch {
@@ -101,7 +100,6 @@ func portAtAllAddresses(address string) (port int, ok bool) {
 	return port, err == nil && port >= 1 && port <= math.MaxUint16
 }
 
-// onDemandBlocks returns the port and on_demand blocks for a service that used systemd's socket activation.
 func (c *converter) onDemandBlocks(s *service, p processSpec) (text string) {
 	taken := uniqueNames{}
 	for _, socket := range p.activation.sockets {

@@ -26,7 +26,6 @@ import (
 	"github.com/isonomia-mesh/isonomia/node/trust"
 )
 
-// unitState returns selected properties of Isonomia's systemd unit, from systemctl show.
 func unitState(ctx context.Context) (map[string]string, error) {
 	out, err := commandOutput(ctx, "", "systemctl", "show", "--property=LoadState,UnitFileState,MainPID,KillMode,ExecStart", unitName)
 	properties := map[string]string{}
@@ -83,7 +82,6 @@ func (i *installer) inspect(ctx context.Context) (f provision.Facts, err error) 
 	return f, err
 }
 
-// closeNodePortsPattern matches a line of the configuration file that sets close_node_ports, to any value.
 var closeNodePortsPattern = regexp.MustCompile(`(?m)^\s*close_node_ports\s*=`)
 
 func (i *installer) isCloseNodePortsUnset(hasUnit bool) bool {

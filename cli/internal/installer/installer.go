@@ -182,7 +182,6 @@ func exists(path string) bool {
 	return err == nil
 }
 
-// commandOutput runs a program, and returns its standard output even if it fails.
 func commandOutput(ctx context.Context, stdin, program string, args ...string) (string, error) {
 	ctx, cancel := context.WithTimeout(ctx, commandTimeout)
 	defer cancel()

@@ -135,7 +135,6 @@ func fetchClusterInfo(ctx context.Context, client *api.Client) (clusterInfo, err
 	return clusterInfo{e.Cluster, members.Members}, err
 }
 
-// managerAddresses returns the addresses of the live managers, through which a machine can join.
 func (a *addRun) managerAddresses() (addresses []string) {
 	for _, n := range a.cluster.members {
 		if isAlive(n) && n.Role != state.RoleWorker {

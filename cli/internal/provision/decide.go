@@ -93,7 +93,6 @@ func checkMayJoin(f Facts, c clusterInfo) error {
 	return nil
 }
 
-// checkUniqueNameAndAddress returns an error if a machine's node name is invalid, or if its name or address is already in use.
 func checkUniqueNameAndAddress(m *machine, earlier []*machine, c clusterInfo) error {
 	const rename = "give the new node another name: NAME=USER@HOST"
 	f := m.facts

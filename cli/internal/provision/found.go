@@ -95,7 +95,6 @@ func (a *addRun) fetchRecoveryKey(ctx context.Context, m *machine) error {
 	return err
 }
 
-// storeRecoveryKey writes the key to file unless the file exists, and then verifies that the file contains the key.
 func storeRecoveryKey(file, key string) error {
 	if _, err := os.Lstat(file); errors.Is(err, fs.ErrNotExist) {
 		if err := durable.WriteFile(file, []byte(key), 0o600); err != nil {

@@ -56,7 +56,6 @@ var unpackCommands = map[Format]string{
 // requestTimeout ends the wait for a machine that hangs while its sshd still answers. It is longer than the installer's own timeouts.
 const requestTimeout = 15 * time.Minute
 
-// machine holds the ssh connection to a Target, and the state of the work on it, during one command.
 type machine struct {
 	Target
 	shell    *shell

@@ -64,7 +64,6 @@ func (a *addRun) installPackages(m *machine) error {
 	return a.checkContainerRuntime(m)
 }
 
-// checkMirrorSupport warns if a machine still cannot host mirrors after the DRBD tools were installed.
 func (a *addRun) checkMirrorSupport(m *machine) error {
 	reply, err := m.call(Request{Op: OpDoctor})
 	for _, f := range reply.Findings {
@@ -75,7 +74,6 @@ func (a *addRun) checkMirrorSupport(m *machine) error {
 	return err
 }
 
-// checkContainerRuntime reports it if a machine still cannot run containers after a runtime was installed.
 func (a *addRun) checkContainerRuntime(m *machine) error {
 	reply, err := m.call(Request{Op: OpDoctor})
 	if i := slices.IndexFunc(reply.Findings, isAboutContainers); i >= 0 {

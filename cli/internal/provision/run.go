@@ -151,7 +151,6 @@ func (r *commandRun) combinedError(outcome string) error {
 	return all
 }
 
-// saveKnownMachines stores the ssh destination of each machine that has a node, for later commands.
 func (r *commandRun) saveKnownMachines() error {
 	for _, m := range r.machines {
 		if m.facts.NodeID != "" {
@@ -161,7 +160,6 @@ func (r *commandRun) saveKnownMachines() error {
 	return r.known.write(r.Dir)
 }
 
-// finish closes the connections, and completes the report.
 func (r *commandRun) finish(ctx context.Context, err error) (Report, error) {
 	var closing sync.WaitGroup
 	defer closing.Wait()

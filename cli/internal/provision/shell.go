@@ -125,7 +125,6 @@ func (s *shell) run(script string) (output string, err error) {
 	return s.expectMarker("ok")
 }
 
-// uploadFile writes data to a file on the machine, and verifies its checksum.
 func (s *shell) uploadFile(name string, data []byte) error {
 	s.startScript(fmt.Sprintf("%s && head -c %d | { cat >%[3]s || ! cat >/dev/null; } && sha256sum <%[3]s", s.markerCommand("ready"), len(data), shellword.Quote(name)))
 	if _, err := s.expectMarker("ready"); err != nil {

@@ -41,7 +41,6 @@ type sourceFile struct {
 	load           func() (*payload, error)
 }
 
-// payload is the program or package that is uploaded to a machine.
 type payload struct {
 	name   string
 	format Format

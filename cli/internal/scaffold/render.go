@@ -121,7 +121,6 @@ func (g Guess) serviceBody(typ, more string) string {
 
 type serviceNames map[string]bool
 
-// reserve returns wanted, with a number appended if that is taken, and marks the result as used.
 func (taken serviceNames) reserve(wanted string) string {
 	name := Name(wanted)
 	for i := 2; taken[name]; i++ {

@@ -43,7 +43,6 @@ func teeResponseBody(answer *http.Response, w io.Writer) {
 	}{io.TeeReader(answer.Body, w), answer.Body}
 }
 
-// meteredFiles counts the operations and bytes of the directory and SFTP backends.
 type meteredFiles struct {
 	backend
 	meter *Meter

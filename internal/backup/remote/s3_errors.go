@@ -110,7 +110,6 @@ func (b *bucket) adviceForError(cause error, answer minio.ErrorResponse) string 
 	return ""
 }
 
-// isRefusal reports whether the server understood a request and rejected it.
 func isRefusal(err error) bool {
 	return errors.Is(err, ErrDenied) || errors.Is(err, ErrUnsupported) || errors.Is(err, errRefused)
 }

@@ -9,7 +9,6 @@ import (
 	"github.com/minio/minio-go/v7"
 )
 
-// objectVersion is one version of an S3 object, or a delete marker.
 type objectVersion struct {
 	id, etag       string
 	size           int64

@@ -172,7 +172,6 @@ func (s *store) retryWrite(ctx context.Context, op func(*attempt) error) error {
 	return err
 }
 
-// retry repeats op while the remote is unavailable.
 func retry[T any](ctx context.Context, s *store, op func(*attempt) (T, error)) (T, error) {
 	timeout := cmp.Or(s.options.Timeout, defaultTimeout)
 	pauses := wait.Backoff{First: initialRetryDelay, Most: maxRetryDelay}

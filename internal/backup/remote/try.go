@@ -128,7 +128,6 @@ func (u *putBody) ReadAt(p []byte, offset int64) (int, error) {
 
 func (u *putBody) reader() io.Reader { return io.NewSectionReader(u, 0, u.size) }
 
-// meteredReader reports what it reads as an attempt's progress, and applies a rate limit.
 type meteredReader struct {
 	source  io.Reader
 	attempt *attempt

@@ -44,7 +44,6 @@ func paddedLength(n int) int {
 	return (n + mask) &^ mask
 }
 
-// appendDocument appends padding, the document as compressed CBOR, and the compressed length to body.
 func appendDocument(body []byte, document any) ([]byte, error) {
 	encoded, err := cbor.Marshal(document)
 	if err != nil {

@@ -85,7 +85,6 @@ type indexRef struct {
 
 func (x indexRef) name() string { return fmt.Sprintf("%s%010d-%s", indexDir, x.generation, x.digest) }
 
-// remoteListing holds the parsed names of the objects on a remote.
 type remoteListing struct {
 	versions    map[string][]uint32 // format versions, by repository id
 	keys        []string

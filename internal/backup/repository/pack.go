@@ -142,7 +142,6 @@ func (r *Repository) readTable(ctx context.Context, d digest, size int64, in *pa
 	return table.toPack(in)
 }
 
-// childReference points from a tree node to a child object.
 type childReference struct {
 	objectKey
 	bytes int64 // total plaintext size of the files under the child

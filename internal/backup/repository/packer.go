@@ -3,6 +3,7 @@ package repository
 import (
 	"bytes"
 	"context"
+	"runtime/debug"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -162,4 +163,29 @@ func (w *packer) close() {
 	if w.release != nil {
 		w.release()
 	}
+}
+
+// packingGCPercent is the GOGC value while packs are written. The heap then consists mostly of pack buffers, which are free to scan, and Go's default
+// would let it grow to twice their size.
+const packingGCPercent = 20
+
+var gcOverride struct {
+	sync.Mutex
+	packers      int
+	usualPercent int
+}
+
+func lowerGCPercent() (release func()) {
+	gcOverride.Lock()
+	defer gcOverride.Unlock()
+	if gcOverride.packers++; gcOverride.packers == 1 {
+		gcOverride.usualPercent = debug.SetGCPercent(packingGCPercent)
+	}
+	return sync.OnceFunc(func() {
+		gcOverride.Lock()
+		defer gcOverride.Unlock()
+		if gcOverride.packers--; gcOverride.packers == 0 {
+			debug.SetGCPercent(gcOverride.usualPercent)
+		}
+	})
 }

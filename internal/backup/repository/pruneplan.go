@@ -37,7 +37,6 @@ type repackJob struct {
 	packs   []*pack
 }
 
-// packUsage describes which objects of a pack the kept backups need.
 type packUsage struct {
 	objects      []objectKey // the live objects whose best copy is in this pack
 	bytes        int

@@ -95,7 +95,6 @@ func Open(ctx context.Context, rem remote.Store, ring KeyRing, opts Options) (*R
 	return r, nil
 }
 
-// isInitialized reports whether the remote has this repository's version object.
 func (r *Repository) isInitialized(ctx context.Context) (bool, error) {
 	l, err := listRemote(ctx, r.remote, versionDir)
 	if err != nil {
@@ -148,7 +147,6 @@ func (r *Repository) putVerified(ctx context.Context, name string, data []byte) 
 	return err
 }
 
-// getDocument reads, decrypts and decodes an object.
 func (r *Repository) getDocument(ctx context.Context, name string, kind envelopeKind, into any) error {
 	data, err := getVerified(ctx, r.remote, name)
 	if err == nil {
@@ -167,7 +165,6 @@ func withObjectName(name string, err error) error {
 	return fmt.Errorf("%s: %w", name, err)
 }
 
-// isUnreadable reports whether err is a permanent fault of one object, rather than a possibly temporary failure of the remote.
 func isUnreadable(err error) bool {
 	return isDamagedOrMissing(err) || errors.Is(err, ErrUnknownKey) || errors.Is(err, ErrFormat)
 }
@@ -191,7 +188,6 @@ func inParallel[T any](ctx context.Context, limit int, items []T, f func(ctx con
 
 type set[T comparable] map[T]bool
 
-// add inserts v, and reports whether it was not in the set before.
 func (s set[T]) add(v T) bool {
 	was := s[v]
 	s[v] = true

@@ -27,7 +27,6 @@ type packTableStore struct {
 	free    []uint32 // indexes of unused blocks
 }
 
-// storedTable says where one pack's entries are in a packTableStore.
 type storedTable struct {
 	in     *packTableStore
 	blocks []uint32
@@ -134,7 +133,6 @@ type objectSet struct{ *paged.Map }
 
 func newObjectSet() objectSet { return objectSet{paged.NewMap(bigtemp.Dir())} }
 
-// add inserts k, and reports whether it was not in the set before.
 func (s objectSet) add(k objectKey) bool { return s.Add(k.mapKey(), paged.Value{}) }
 
 func (s objectSet) has(k objectKey) bool { return s.Has(k.mapKey()) }

@@ -11,7 +11,6 @@ import (
 	"github.com/isonomia-mesh/isonomia/snapshotstore/tree"
 )
 
-// backupsByRoot maps each scope and tree root to the backups that contain that tree.
 type backupsByRoot map[Scope]map[tree.ID][]*BackupRef
 
 func (all backupsByRoot) add(user *BackupRef, items []Item) {

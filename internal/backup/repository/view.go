@@ -205,7 +205,6 @@ func (r *Repository) markSuspects(ctx context.Context, l *remoteListing) set[dig
 	return found
 }
 
-// hasNewSuspects reports whether a read has failed on a pack that the view considers usable.
 func (r *Repository) hasNewSuspects(v *remoteView) bool {
 	for suspect := range r.suspects.Range {
 		if p := v.packs[suspect.(digest)]; p != nil && v.condition(p) == packUsable {

@@ -117,7 +117,6 @@ func (s Session) file(ctx context.Context, name string) string {
 	return strings.TrimRight(res.Stdout, "\n")
 }
 
-// with returns a login's command with more arguments.
 func (c Command) with(args ...string) Command {
 	c.Argv = slices.Concat(c.Argv, args)
 	return c

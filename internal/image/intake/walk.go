@@ -24,7 +24,6 @@ type inode struct {
 	linked        bool
 }
 
-// entry is one name in a source.
 type entry struct {
 	inode
 	header *tar.Header
@@ -44,7 +43,6 @@ type walker struct {
 	first map[fileID]string // the paths of files with several names
 }
 
-// walk visits the entries in the order of their names, without sockets and devices.
 func (s Source) walk(ctx context.Context, visit func(entry) error) error {
 	w := walker{s, visit, map[fileID]string{}}
 	info, err := os.Stat(s.Path)

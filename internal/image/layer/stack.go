@@ -76,7 +76,6 @@ func Stack(layers []Layer) ([]Diff, error) {
 	return diffs, nil
 }
 
-// newImplicitDir returns a directory that has no entry of its own.
 func newImplicitDir() *node {
 	return &node{Change: &Change{Entry: Entry{Kind: Directory, Mode: 0o755}}, children: map[string]*node{}}
 }

@@ -53,7 +53,6 @@ func writeDiff(dir string, diff layer.Diff, open func(id string) (fs.File, error
 	return syncDiff(dir, diff)
 }
 
-// createEmptyEntry makes an entry without content.
 func createEmptyEntry(at string, e layer.Entry) error {
 	switch e.Kind {
 	case layer.Directory:

@@ -36,7 +36,6 @@ func Covers(l state.Launch) (all []state.Bind) {
 	return all
 }
 
-// mounts returns all that a model mounts.
 func mounts(l state.Launch) []state.Bind {
 	binds := l.Binds.List()
 	for _, m := range rights.Mounts(l) {

@@ -8,10 +8,8 @@ import (
 	"github.com/isonomia-mesh/isonomia/model/state"
 )
 
-// mountSet is the list of all mounts of one program.
 type mountSet []state.Bind
 
-// volumePath is a directory or a file in a volume.
 type volumePath struct {
 	own, shared string
 	path        string // begins with a slash

@@ -49,7 +49,6 @@ func profileOf(dir string) (name string, unconfined bool) {
 	return name, name == "unconfined" || mode == "unconfined)"
 }
 
-// writeThreadAttribute writes a command to an attribute of the calling thread.
 func writeThreadAttribute(file, command, profile string) error {
 	f, err := os.OpenFile(filepath.Join(thisThread, file), os.O_WRONLY, 0)
 	if err != nil {

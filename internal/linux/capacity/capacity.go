@@ -92,7 +92,6 @@ func cpuQuota(dir string) float64 {
 	return 0
 }
 
-// scanNumbers parses the first numbers in a file, and reports whether it has found them all.
 func scanNumbers(path string, numbers ...any) bool {
 	var buf [64]byte
 	_, err := fmt.Sscan(string(procfile.Read(buf[:], path)), numbers...)

@@ -86,7 +86,6 @@ func (s Socket) sendOrder(ctx context.Context, order any) (answer processStatus,
 	return answer, err
 }
 
-// startProcess starts a helper process, and waits until it listens on its socket.
 func startProcess(ctx context.Context, args []string) error {
 	ctx, cancel := context.WithTimeout(ctx, startTimeout)
 	defer cancel()

@@ -85,7 +85,6 @@ func (d Disk) orphanDevice(s slot) error {
 	return s.setMarker(markAbandoned)
 }
 
-// reapAbandoned removes the abandoned DRBD devices that are no longer open.
 func reapAbandoned(ctx context.Context) {
 	marks, _ := filepath.Glob(filepath.Join(underFakeRoot(runDir), "*", string(markAbandoned)))
 	for _, file := range marks {

@@ -89,7 +89,6 @@ func checkModules(release string, isUbuntu bool) error {
 	return fmt.Errorf("the node's kernel %s lacks the module drbd: boot a kernel that has it, such as Debian's", release)
 }
 
-// ubuntuMetaPackage returns the Ubuntu package that installs the extra modules for every future kernel of the same flavour.
 func ubuntuMetaPackage(release string) string {
 	switch flavour := release[strings.LastIndex(release, "-")+1:]; flavour {
 	case "aws", "azure", "gcp", "raspi":

@@ -274,7 +274,6 @@ func ignoreErrDown(err error) error {
 	return err
 }
 
-// retryWhileBusy repeats, for up to lastUserTimeout, a step that fails while a file or device is still open.
 func retryWhileBusy(ctx context.Context, step func() error) (err error) {
 	wait.Retry(ctx, lastUserTimeout, 4*pollInterval, func() bool {
 		err = step()

@@ -38,7 +38,6 @@ func (s slot) removePortRestriction() error {
 	return sendNftablesBatch(nftablesMessage(unix.NFT_MSG_DELTABLE, stringAttribute(unix.NFTA_TABLE_NAME, s.resource())))
 }
 
-// sendNftablesBatch sends one transaction to nftables, which replies only on an error.
 func sendNftablesBatch(messages ...[]byte) error {
 	subsystem := []byte{unix.AF_UNSPEC, unix.NFNETLINK_V0, 0, unix.NFNL_SUBSYS_NFTABLES}
 	batch := slices.Concat(netlinkMessage(unix.NFNL_MSG_BATCH_BEGIN, 0, subsystem), slices.Concat(messages...), netlinkMessage(unix.NFNL_MSG_BATCH_END, 0, subsystem))

@@ -26,7 +26,6 @@ func findNetlinkFamily(name string) (uint16, error) {
 	return 0, errors.New("the kernel's reply does not say how to reach the DRBD module (the netlink family id is missing)")
 }
 
-// genericNetlinkRequest sends a generic netlink command, and returns the payload of the kernel's reply.
 func genericNetlinkRequest(family uint16, command byte, parts ...[]byte) ([]byte, error) {
 	const version = 1
 	answer, err := netlinkRoundTrip(unix.NETLINK_GENERIC, netlinkMessage(family, 0, []byte{command, version, 0, 0}, slices.Concat(parts...)))

@@ -18,7 +18,6 @@ var errBadPreamble = errors.New("the connection does not come from the relay of 
 
 func preamble(pair detached.Tag) []byte { return append([]byte(preambleMagic), pair[:]...) }
 
-// readPreamble reads exactly the preamble, and returns the mirror's tag from it.
 func readPreamble(r io.Reader) (pair detached.Tag, err error) {
 	var b [len(preambleMagic) + len(pair)]byte
 	if _, err := io.ReadFull(r, b[:]); err != nil {
@@ -64,7 +63,6 @@ func HandOver(proxyDir string, c *net.TCPConn) error {
 	return errors.Join(err, unsent)
 }
 
-// receiveConnection receives the connection that the proxy has sent with HandOver.
 func receiveConnection(proxy *net.UnixConn) (*net.TCPConn, error) {
 	control := make([]byte, unix.CmsgLen(4)) // room for one descriptor; the kernel drops any others
 	_, n, _, _, err := proxy.ReadMsgUnix(make([]byte, 1), control)

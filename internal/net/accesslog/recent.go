@@ -83,7 +83,6 @@ func tallyOf(e *Entry, stranded bool) health.Tally {
 	return t
 }
 
-// isStaticFile reports whether a path looks like a static asset, which an application can serve without its database.
 func isStaticFile(name string) bool {
 	switch path.Ext(name) {
 	case ".css", ".js", ".mjs", ".map", ".png", ".jpg", ".jpeg", ".gif", ".webp", ".avif", ".svg", ".ico", ".woff", ".woff2", ".ttf", ".txt":

@@ -21,7 +21,6 @@ func segmentPath(dir string, n int) string {
 	return filepath.Join(dir, fmt.Sprintf(segmentNameFormat, n))
 }
 
-// listSegments returns the numbers of the log's segment files, oldest first.
 func listSegments(dir string) ([]int, error) {
 	files, err := os.ReadDir(dir)
 	if errors.Is(err, fs.ErrNotExist) {

@@ -5,6 +5,7 @@
 package hostaddr
 
 import (
+	"net"
 	"net/netip"
 	"regexp"
 	"slices"
@@ -121,3 +122,6 @@ func (a Address) rank() (rank int) {
 	}
 	return rank
 }
+
+// IsLoopback reports whether host is "localhost" or a loopback IP address. It does no DNS lookup.
+func IsLoopback(host string) bool { return host == "localhost" || net.ParseIP(host).IsLoopback() }

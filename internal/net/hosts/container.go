@@ -39,7 +39,6 @@ func ContainerResolvConf(machine string) string {
 	return text
 }
 
-// timeoutOptions returns the timeout and attempts options of a resolv.conf, each preceded by a space.
 func timeoutOptions(resolvConf string) string {
 	var kept strings.Builder
 	for line := range strings.Lines(resolvConf) {

@@ -90,7 +90,6 @@ type fileStamp [2]struct {
 	changed unix.Timespec
 }
 
-// reload re-reads the file if it has changed, and reports whether it did.
 func (s *sourceFile) reload() bool {
 	var now fileStamp
 	for i, stat := range []func(string, *unix.Stat_t) error{unix.Lstat, unix.Stat} {

@@ -84,7 +84,6 @@ func Build(s *state.State, local Local, previous Table) Table {
 	return b.table
 }
 
-// namedServices returns the services that have a network name, sorted by system and name.
 func namedServices(s *state.State) []serviceInstances {
 	instances := map[[2]string][]*state.Instance{}
 	for _, r := range s.Instances.Refs("") {

@@ -1,5 +1,12 @@
 package routing
 
+import (
+	"crypto/sha256"
+	"fmt"
+
+	"github.com/isonomia-mesh/isonomia/model/state"
+)
+
 // Certificates is what the ingress needs for HTTPS. It is stored as JSON, and contains private keys.
 type Certificates struct {
 	Certificates []Certificate `json:"certificates,omitempty"`
@@ -24,3 +31,9 @@ type Challenge struct {
 
 // ChallengePath, followed by a Challenge's token, is the URL path of that challenge. The ingress answers it for every host and every client.
 const ChallengePath = "/.well-known/acme-challenge/"
+
+// NodeBeacon returns a permanent HTTP challenge whose answer shows which node an IP address leads to. All nodes use the same Token.
+func NodeBeacon(s *state.State, node string) Challenge {
+	digest := func(text string) string { return fmt.Sprintf("%.16x", sha256.Sum256([]byte(s.Cluster.ID+"/"+text))) }
+	return Challenge{Token: "isonomia-node-" + digest(""), Answer: digest(node)}
+}

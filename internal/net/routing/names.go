@@ -1,11 +1,12 @@
 package routing
 
 import (
+	"crypto/sha256"
+	"net/netip"
 	"slices"
 	"strings"
 )
 
-// loopbackNames always mean the local machine, even if a service has the same name.
 var loopbackNames = []string{"localhost", "localhost.localdomain", "ip6-localhost", "ip6-loopback"}
 
 // In returns the names under which the services of system can resolve this address, in lower case and with the full name first.
@@ -23,4 +24,10 @@ func (n Name) In(system string) []string {
 		return name == "" || len(name) > maxLength || slices.Contains(loopbackNames, name) ||
 			strings.Trim(name, "abcdefghijklmnopqrstuvwxyz0123456789-_.") != ""
 	})
+}
+
+// ResolverAddress returns the address in 127.64.0.0/10 at which the proxy receives the DNS queries of a system's services.
+func ResolverAddress(system string) netip.Addr {
+	sum := sha256.Sum256([]byte(system))
+	return netip.AddrFrom4([4]byte{127, 64 | sum[0]>>2, sum[1], sum[2]})
 }

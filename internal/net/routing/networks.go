@@ -35,7 +35,6 @@ func addToSortedSet(names []string, name string) []string {
 	return names
 }
 
-// systemsSharingNetwork returns the other systems that have a container in one of the service's networks.
 func (b *tableBuilder) systemsSharingNetwork(system, service string) (others []string) {
 	for _, network := range b.networks[system][service] {
 		for _, member := range b.members[network] {

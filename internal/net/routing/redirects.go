@@ -8,7 +8,9 @@ import (
 	"slices"
 	"strconv"
 
+	"github.com/isonomia-mesh/isonomia/model/plan"
 	"github.com/isonomia-mesh/isonomia/model/state"
+	"github.com/isonomia-mesh/isonomia/model/types"
 )
 
 // redirectClaim is one route's bid for a redirect address. During a deployment several routes may want one address; the highest priority wins.
@@ -151,4 +153,20 @@ func (b *tableBuilder) admittedSystems(instances []*state.Instance, port func(*s
 	}
 	slices.Sort(systems)
 	return slices.Compact(systems)
+}
+
+// withServerPort gives a database inside a server service that server's port, so that the database gets its own route. The server's route is not
+// enough: during a move, the new server runs before the database has arrived.
+func withServerPort(s *state.State, r *state.Instance) *state.Instance {
+	if r.Guest == "" {
+		return r
+	}
+	seen := *r
+	seen.InstanceSpec, _ = plan.Hosted(s, r.InstanceSpec)
+	return &seen
+}
+
+func defaultDatabasePort(r *state.Instance) int {
+	port, _ := strconv.Atoi(types.Of(r.Spec.Type).Port(nil))
+	return port
 }

@@ -101,7 +101,6 @@ func (e *End) LimitUnsent(bytes int) {
 	e.withFD(func(fd int) { _ = unix.SetsockoptInt(fd, unix.IPPROTO_TCP, unix.TCP_NOTSENT_LOWAT, bytes) })
 }
 
-// withFD calls f with the connection's file descriptor, if it is an open socket.
 func (e *End) withFD(f func(fd int)) {
 	if c, ok := e.Conn.(syscall.Conn); ok {
 		if raw, err := c.SyscallConn(); err == nil {

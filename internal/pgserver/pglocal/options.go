@@ -9,7 +9,6 @@ import (
 	"github.com/isonomia-mesh/isonomia/activate/statedir"
 )
 
-// timeoutSettings maps each PostgreSQL timeout setting to the first major version that has it, or to 0 if all have it.
 var timeoutSettings = map[string]int{"statement_timeout": 0, "lock_timeout": 0, "idle_in_transaction_session_timeout": 0,
 	"idle_session_timeout": 14, "transaction_timeout": 17}
 

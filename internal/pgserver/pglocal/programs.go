@@ -8,7 +8,6 @@ import (
 	"strconv"
 )
 
-// installDirPatterns match the directories where Debian, RHEL, SUSE and Alpine keep the programs of each major version.
 var installDirPatterns = []string{"/usr/lib/postgresql/*/bin", "/usr/pgsql-*/bin", "/usr/lib/postgresql[0-9]*/bin", "/usr/libexec/postgresql[0-9]*"}
 
 // Installed returns the directories of the installed versions, the newest first. Any psql works with an older server.

@@ -48,7 +48,6 @@ func (c *recordedConn) keep(to *[]byte, p []byte) {
 	*to = append(*to, p...)
 }
 
-// exchange is a request and its answer.
 type exchange struct {
 	request                 *http.Request
 	answer                  *http.Response

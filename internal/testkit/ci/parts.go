@@ -45,7 +45,6 @@ func allParts() []ciPart {
 	return slices.Concat([]ciPart{readme, lint}, partsWithLongTests(), []ciPart{examples, dist, container})
 }
 
-// partsWithLongTests returns the parts that a test may name.
 func partsWithLongTests() []ciPart {
 	parts := []ciPart{core}
 	for number := range shareCount {

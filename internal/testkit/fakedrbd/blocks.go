@@ -25,7 +25,6 @@ func (d *device) size() int64 {
 	return size
 }
 
-// isMounted reports whether any namespace has the device mounted.
 func (d *device) isMounted() bool {
 	syscall.ForkLock.RLock() // a forked child would keep the exclusive open until its exec
 	defer syscall.ForkLock.RUnlock()

@@ -38,7 +38,6 @@ func (s Set) In(message string) string {
 // quotedOutput precedes the lines of a program, which end a message.
 const quotedOutput = "last output: "
 
-// nextWord splits off the first word of a text, and the punctuation after that word.
 func nextWord(text string) (word, separator, rest string) {
 	end := strings.IndexAny(text, separators)
 	if end < 0 {

@@ -28,7 +28,6 @@ const (
 	maxRawBytesPerTextByte = 8
 )
 
-// wideEncoding is an encoding in which ASCII takes more than one byte.
 type wideEncoding struct {
 	name, mark string
 	encoding.Encoding

@@ -61,7 +61,6 @@ func isBlockComment(t hclsyntax.Token) bool {
 	return t.Type == hclsyntax.TokenComment && bytes.HasPrefix(t.Bytes, []byte("/*"))
 }
 
-// endsLine reports whether t is a line end, or a comment that includes one.
 func endsLine(t hclsyntax.Token) bool {
 	return t.Type == hclsyntax.TokenNewline || t.Type == hclsyntax.TokenComment && bytes.HasSuffix(t.Bytes, []byte("\n"))
 }
@@ -185,7 +184,6 @@ func (at parseState) afterToken(t hclsyntax.Token, last hclsyntax.TokenType, in 
 	return expectOperand
 }
 
-// validJSONPrefixLength returns the length of the text before its first syntax error.
 func validJSONPrefixLength(text []byte) int {
 	if wrong, ok := errors.AsType[*json.SyntaxError](json.Unmarshal(text, new(json.RawMessage))); ok {
 		text = text[:wrong.Offset]

@@ -52,7 +52,6 @@ func (s *Solver) placeOnBestNode(set, open []int) bool {
 	return true
 }
 
-// putFittingItems places on node n each of the items that fits there, and returns the placed items.
 func (s *Solver) putFittingItems(items []int, n int) (added []int) {
 	for _, i := range items {
 		if s.allowed(i, n) && s.fits(i, n) && !slices.Contains(s.p.Items[i].Avoided, n) {

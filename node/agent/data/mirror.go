@@ -25,7 +25,6 @@ type Mirror struct {
 	MakeRoom func(ctx context.Context, bytes int64) error
 }
 
-// dumpStage returns the stage (working directory) in which the target's data is dumped for a snapshot.
 func (t Target) dumpStage() Stage {
 	if t.Mirror != nil {
 		return t.Mirror.Dumps

@@ -277,7 +277,6 @@ func (d *Store) Export(ctx context.Context, snap state.Snapshot, path string, w 
 	})
 }
 
-// checkChunkHashes checks every chunk of a snapshot against its hash, and writes nothing.
 func (d *Store) checkChunkHashes(ctx context.Context, snap state.Snapshot) error {
 	return d.read(ctx, snap, func(from snapshotstore.Contents, root snapshotstore.ID) error {
 		return from.ReadThrough(ctx, root, nil)

@@ -33,7 +33,6 @@ type Work struct {
 // inode is a file's number. The device is left out, which a mount may show differently.
 type inode uint64
 
-// fileOffset is the furthest position that was seen in a file.
 type fileOffset struct {
 	bytes    int64
 	advanced time.Time // zero if the position has not advanced yet
@@ -72,7 +71,6 @@ func (w *Work) Sample(pid int) {
 	w.offsets = offsets
 }
 
-// processTreeDirs returns the directories in /proc of a process and its descendants.
 func processTreeDirs(pid int) []string {
 	all := []string{"/proc/" + strconv.Itoa(pid)}
 	for i := 0; i < len(all); i++ {

@@ -121,7 +121,6 @@ var (
 	optBindAddressNoPort = socketOption{unix.IPPROTO_IP, unix.IP_BIND_ADDRESS_NO_PORT, 1}
 )
 
-// setSocketOptions returns a Control function for net.Dialer or net.ListenConfig that sets the given options.
 func setSocketOptions(options ...socketOption) func(_, _ string, c syscall.RawConn) error {
 	return func(_, _ string, c syscall.RawConn) (failed error) {
 		err := c.Control(func(fd uintptr) {

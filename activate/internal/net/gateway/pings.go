@@ -161,7 +161,6 @@ func (s *Set) releasePingID(id uint16) {
 	delete(s.pingIDs, id)
 }
 
-// keepOnlyReplies attaches a socket filter that drops everything except echo replies with the given identifier.
 func keepOnlyReplies(c syscall.Conn, id uint16) error {
 	return attachFilter(c, []unix.SockFilter{
 		{Code: unix.BPF_LDX | unix.BPF_B | unix.BPF_MSH}, // loads the length of the IP header

@@ -54,7 +54,6 @@ func (s tcpPacket) endpoints() endpoints {
 	return endpoints{at(ipSource, ipHeaderBytes), at(ipDestination, ipHeaderBytes+2)}
 }
 
-// resetReply returns the RST packet with which a closed port would answer this SYN.
 func (s tcpPacket) resetReply() tcpPacket {
 	syn := s[ipHeaderBytes:]
 	r := slices.Concat(s[:ipSource], s[ipDestination:ipHeaderBytes], s[ipSource:ipDestination], syn[2:4], syn[:2], make(tcpPacket, tcpHeaderBytes-4))

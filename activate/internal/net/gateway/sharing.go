@@ -10,7 +10,6 @@ import (
 
 // This file supports containers that run a VPN, and other containers that share such a container's network.
 
-// virtualAddresses is the range from which state.VirtualAddress assigns the services' addresses.
 var virtualAddresses = &net.IPNet{IP: net.IPv4(240, 0, 0, 0), Mask: net.CIDRMask(5, 32)}
 
 // RouteServicesDirectly adds an on-link route for the services' virtual addresses in the container. A VPN client then keeps them out of its tunnel,

@@ -84,7 +84,6 @@ func (p *programBuilder) zeroKey(to asm.Register, offset int16) {
 	}
 }
 
-// jumpIf emits a jump to label, taken if the field at from+offset compares to n as op says.
 func (p *programBuilder) jumpIf(from asm.Register, offset int16, size asm.Size, op asm.JumpOp, n int32, label string) {
 	p.emit(asm.LoadMem(asm.R1, from, offset, size), op.Imm32(asm.R1, n, label))
 }
@@ -94,12 +93,10 @@ func (p *programBuilder) jumpIfAction(rule asm.Register, op asm.JumpOp, a ruleAc
 	p.jumpIf(rule, valueAction, asm.Half, op, int32(a), label)
 }
 
-// callWithCtx emits a call of a BPF helper, with the program's context as the first argument.
 func (p *programBuilder) callWithCtx(helper asm.BuiltinFunc) {
 	p.emit(asm.Mov.Reg(asm.R1, ctxReg), helper.Call())
 }
 
-// callMapHelper emits a call of a BPF helper, with a map and a key on the stack as its arguments.
 func (p *programBuilder) callMapHelper(helper asm.BuiltinFunc, m *ebpf.Map, key int32) {
 	p.emit(asm.LoadMapPtr(asm.R1, m.FD()), asm.Mov.Reg(asm.R2, stackReg), asm.Add.Imm(asm.R2, key), helper.Call())
 }

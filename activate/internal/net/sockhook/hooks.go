@@ -143,7 +143,6 @@ func (h *Hooks) syncTableRules(want ruleSet) error {
 	return nil
 }
 
-// machineHasNameServer reports whether the machine itself uses 127.0.0.11 as its name server, as it does inside a Docker container.
 func (h *Hooks) machineHasNameServer() bool {
 	text, _ := os.ReadFile(h.resolvConf) // without the file, programs use 127.0.0.1
 	for line := range strings.Lines(string(text)) {

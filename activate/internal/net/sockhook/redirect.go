@@ -214,7 +214,6 @@ func (p *programBuilder) jumpUnlessConnectedPeer(note asm.Register, label string
 	}
 }
 
-// readAddress emits code that copies the system call's address to an endpoint on the stack.
 func (f ipFamily) readAddress(p *programBuilder, at int16) {
 	if f == ip4 {
 		p.storeMappedIPv4(at, ctxReg, addrIP4)

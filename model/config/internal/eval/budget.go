@@ -63,7 +63,6 @@ func newLimitError(format string, limit int) *LimitError {
 // stepMeter counts the steps of one evaluation. At the limit it panics with a *LimitError, because the library's loops continue after errors.
 type stepMeter struct{ steps, limit int }
 
-// runMetered calls work with a new stepMeter, and returns an error if work exceeds a limit.
 func (b *Budget) runMetered(work func(*stepMeter)) (err error) {
 	if err := b.Err(); err != nil {
 		return err
@@ -138,7 +137,6 @@ func (m *stepMeter) spendOnNestedValue(v cty.Value, depth, factor int) {
 	}
 }
 
-// typeSize counts the types in t, including itself.
 func typeSize(t cty.Type) int {
 	n := 1
 	for _, inner := range elementTypes(t) {

@@ -39,7 +39,6 @@ func (m *stepMeter) wrapExprs(list []hclsyntax.Expression) []hclsyntax.Expressio
 	return out
 }
 
-// evaluatedExpr is a subexpression whose value was computed in advance.
 type evaluatedExpr struct {
 	hclsyntax.Expression
 	value cty.Value

@@ -71,7 +71,6 @@ const (
 	modeNoSeccomp   = "seccomp = false"
 )
 
-// externalServerSettings are the settings with which a type of database reaches a server that Isonomia does not run.
 var externalServerSettings = map[string]struct{ account, socket types.Setting }{
 	types.PostgreSQL: {types.PostgreSQLUsername, types.PostgreSQLRuntimeDir},
 	types.MySQL:      {types.MySQLUsername, types.MySQLSocket},

@@ -82,7 +82,6 @@ func isPublishableOnNode(n state.Node, p state.Publication) bool {
 	})
 }
 
-// isPortUsedByOther reports whether another service or an ingress uses the same port number on the same node.
 func isPortUsedByOther(s *state.State, port state.Reservation) bool {
 	isOther := func(system, service string) bool { return system != port.System || service != port.Service }
 	for r := range s.PortHolders(port.Node, port.Number) {

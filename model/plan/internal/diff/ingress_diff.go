@@ -10,10 +10,8 @@ import (
 	"github.com/isonomia-mesh/isonomia/model/state"
 )
 
-// maxIngressReasons limits how many reasons the deployment history stores for one changed ingress.
 const maxIngressReasons = 10
 
-// diffIngresses returns the changes from the old ingresses to the wanted ones, sorted by ingress name.
 func diffIngresses(old, wanted []state.Ingress) (changes []state.IngressChange) {
 	gone := map[string]state.Ingress{}
 	for _, in := range old {

@@ -73,7 +73,6 @@ func (p *Plan) JudgePath(s *state.State, u PathUse, facts map[string]PathFacts, 
 	return u.checkPermissions(where, here, user)
 }
 
-// mayOtherInstanceCreatePath reports whether another instance of the plan could create a host path before the path is mounted.
 func (p *Plan) mayOtherInstanceCreatePath(u PathUse) bool {
 	return slices.ContainsFunc(p.Added, func(r state.InstanceSpec) bool {
 		seesNode := !r.Spec.Launch.Image && r.Spec.Type != types.Volume && r.Spec.Type != types.Package

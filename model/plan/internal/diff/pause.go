@@ -37,7 +37,6 @@ func (p *Plan) ExplainPauses(s *state.State, hasFiles map[string]bool) {
 	}
 }
 
-// instanceReplacement is a restart or a move, with the old and the new instance.
 type instanceReplacement struct {
 	*Change
 	old  *state.Instance

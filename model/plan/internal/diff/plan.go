@@ -95,7 +95,6 @@ func (p Plan) KeepsServices() bool {
 // specs has the instances of a generation by their keys. Its values must not be changed.
 type specs map[string]*state.InstanceSpec
 
-// services returns the set of services that have an instance.
 func (all specs) services() map[string]bool {
 	names := make(map[string]bool, len(all))
 	for _, r := range all {
@@ -327,7 +326,6 @@ func (p *Plan) StopsBecause(why func(Change) string) {
 // otherDifference stands for the fields without a text of their own.
 const otherDifference = "its runtime settings changed"
 
-// differences describes how instance b differs from instance a.
 func (p *Plan) differences(s *state.State, a, b state.InstanceSpec, now, wanted specs) []string {
 	if named := p.namedDifferences(s, a, b, now, wanted); len(named) > 0 {
 		return named
@@ -740,7 +738,6 @@ const PackageChanged = "its package changed"
 // IndexVariable is the environment variable that tells an instance its index among those of its service on one node.
 const IndexVariable = "ISONOMIA_INDEX"
 
-// describeMigrations describes, for a plan, the migrations that run when instance b replaces a.
 func describeMigrations(a, b state.InstanceSpec) string {
 	was, is := 0, *b.Spec.Schema
 	if a.Spec.Schema != nil {

@@ -10,7 +10,6 @@ import (
 	"github.com/isonomia-mesh/isonomia/model/types"
 )
 
-// unclosablePortWarnings returns a warning for each node that cannot block outside access to ports that should be closed.
 func (p *Plan) unclosablePortWarnings(s *state.State, wanted specs) (warnings []string) {
 	var changed []*state.InstanceSpec
 	for i := range p.Added {
@@ -65,7 +64,6 @@ func usesHostGateway(r state.InstanceSpec) bool {
 	return strings.Contains(r.Spec.Launch.Container.ExtraHosts, state.HostGateway+" ")
 }
 
-// hostGatewayWarnings warns of each container that uses host-gateway to reach ports which its node closes to other containers.
 func (p *Plan) hostGatewayWarnings(s *state.State) (warnings []string) {
 	for _, r := range p.Added {
 		if !usesHostGateway(r) || s.Nodes.At(r.Node).Attributes[AttrClosesNodePorts] == "" {

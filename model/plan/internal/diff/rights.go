@@ -11,7 +11,6 @@ import (
 	"github.com/isonomia-mesh/isonomia/model/types"
 )
 
-// specialRightsWarnings returns a warning for each service whose new instances get special rights, such as running as root.
 func (p *Plan) specialRightsWarnings(s *state.State) []string {
 	on, asked := map[string][]string{}, map[string]rights.Asked{}
 	for _, r := range p.Added {
@@ -34,7 +33,6 @@ func (p *Plan) specialRightsWarnings(s *state.State) []string {
 // taskLimitName is the name of the limit on processes and threads in the node attribute state.AttrLimits.
 const taskLimitName = "tasks"
 
-// unenforcedLimitWarnings returns a warning for each node that cannot enforce the resource limits of its new instances.
 func (p *Plan) unenforcedLimitWarnings(s *state.State) []string {
 	free := map[string]map[string]bool{} // the resources that cannot be limited, by node name
 	for _, r := range p.Added {
@@ -62,7 +60,6 @@ func (p *Plan) unenforcedLimitWarnings(s *state.State) []string {
 	return out
 }
 
-// databaseAdoptionWarnings returns a warning for each service that may adopt an existing database.
 func (p *Plan) databaseAdoptionWarnings(s *state.State) (out []string) {
 	for _, r := range p.Added {
 		if types.Adopt.In(r.Spec.Settings) == "true" && !s.Custody.Has(r.CustodyKey()) {
@@ -72,7 +69,6 @@ func (p *Plan) databaseAdoptionWarnings(s *state.State) (out []string) {
 	return out
 }
 
-// containerAccessWarnings returns a warning for each device, privilege and foreign network that new containers get.
 func (p *Plan) containerAccessWarnings(s *state.State) (out []string) {
 	nodes, containers := map[string][]string{}, map[string]state.Container{}
 	for _, r := range p.Added {

@@ -12,7 +12,6 @@ import (
 	"github.com/isonomia-mesh/isonomia/model/types"
 )
 
-// addOnDemandChange adds a change of the on-demand settings of an existing instance to the plan.
 func (p *Plan) addOnDemandChange(r state.InstanceSpec) {
 	p.Demands = append(p.Demands, state.Demand{Instance: r.Key, OnDemand: r.OnDemand})
 	why := describeOnDemand(r.OnDemand)
@@ -60,7 +59,6 @@ func describeOnDemand(d *state.OnDemand) string {
 	return text
 }
 
-// addStopOrStart adds to the plan that an existing instance is stopped on request, or started again.
 func (p *Plan) addStopOrStart(r state.InstanceSpec) {
 	p.Halts = append(p.Halts, state.Halt{Instance: r.Key, On: r.Halted != ""})
 	c := Change{Action: ActStart, Service: r.Service, Node: r.Node, Index: r.ShownIndex(), Reasons: []string{"the service was stopped, and starts again"}}
@@ -70,7 +68,6 @@ func (p *Plan) addStopOrStart(r state.InstanceSpec) {
 	p.Changes = append(p.Changes, c)
 }
 
-// addNetworkChanges adds to the plan the changes of ports, aliases and networks of an instance that keeps running.
 func (p *Plan) addNetworkChanges(old, r state.InstanceSpec) {
 	if query.SameJSON(old.Network, r.Network) && (len(r.Follows) == 0 || slices.Equal(old.DependsOn, r.DependsOn)) {
 		return
@@ -120,7 +117,6 @@ func dependenciesToCompare(r, other state.InstanceSpec, generation specs) []stri
 	return entries
 }
 
-// addSettingsReload adds to the plan the settings that a running instance reloads without a restart.
 func (p *Plan) addSettingsReload(old, r state.InstanceSpec) {
 	if c := ReloadChange(old, r); len(c.Reasons) > 0 {
 		p.Reloads = append(p.Reloads, state.Reload{Instance: r.Key, Settings: r.Spec.Settings})
@@ -147,7 +143,6 @@ func describeSettingChange(old, r state.InstanceSpec, name string) string {
 	return fmt.Sprintf("setting %s changed", name)
 }
 
-// addStopRuleChange adds to the plan a change of the lock commands or the drain time of an instance that keeps running.
 func (p *Plan) addStopRuleChange(old *state.Update, r state.InstanceSpec) {
 	u := r.Update
 	if old == nil || u == nil {

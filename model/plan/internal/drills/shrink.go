@@ -25,7 +25,6 @@ const (
 	minLostItemsToReport = 10
 )
 
-// peakOfExemptTable is stored instead of the highest row count for a table that is allowed to shrink.
 const peakOfExemptTable = -1
 
 const (

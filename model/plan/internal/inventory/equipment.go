@@ -41,7 +41,6 @@ func EquipmentForFailover(m *config.Model, excluded []string) (all []Equipment) 
 var osPackageByServiceType = map[string]string{types.PostgreSQL: ospackage.PostgreSQL, types.MySQL: "mariadb-server", types.Redis: "redis-server",
 	types.Git: "git", types.Subversion: "subversion"}
 
-// missingPackagesOn returns the operating system packages that the service needs, and that the node has reported as missing.
 func (e Equipment) missingPackagesOn(n state.Node) (packages []string) {
 	switch {
 	case e.needsContainerRuntime && !n.RunsContainers():

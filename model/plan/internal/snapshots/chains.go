@@ -253,7 +253,6 @@ func retainedChainSnapshots(s *state.State, component string, p state.StatePolic
 	return kept
 }
 
-// expiredPointInTimeSnapshots returns the keys of the snapshots that were made for a point-in-time restore, and that no restore needs any more.
 func expiredPointInTimeSnapshots(s *state.State, component string) []string {
 	return expiredStraySnapshots(s, component, func(x state.Snapshot) bool { return x.Kind().Expiry() == state.ExpiresAfterUse }, maxPointInTimeSnapshots, pointInTimeSnapshotLifetime)
 }

@@ -20,7 +20,6 @@ func (c Collection) selectsService(service string) bool {
 	return len(c.Services) == 0 || slices.Contains(c.Services, service)
 }
 
-// dropsAllUndeployed reports whether the user has asked to delete all snapshots of services that are not deployed.
 func (c Collection) dropsAllUndeployed() bool { return c.Keep != nil && *c.Keep == 0 }
 
 // Erases reports whether gc deletes every snapshot of a component, even one that this run takes. Snapshots under the former name of data that is

@@ -149,7 +149,6 @@ func AheadCut(s *state.State, r state.Instance, now time.Time) []CutPart {
 	return withCoWrittenVolumes(s, parts, now)
 }
 
-// servicesWrittenByNewInstances returns the services to whose data the new instances of a system are declared to write.
 func servicesWrittenByNewInstances(s *state.State, system string) map[string]bool {
 	endangered := map[string]bool{}
 	g, _ := s.Generation(system, s.Systems.At(system).Generation)

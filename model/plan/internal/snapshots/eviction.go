@@ -117,7 +117,6 @@ func OldPackages(s *state.State) (all []OldPackage) {
 	return all
 }
 
-// isCurrentOrRollbackTarget reports whether a deployment (intent) is running, is in progress, or is the one that a rollback returns to.
 func isCurrentOrRollbackTarget(s *state.State, in *state.Intent) bool {
 	sys := s.Systems.At(in.System)
 	return in.Number == sys.Intent || in.Number == sys.Settled || in.Number == s.RollbackIntent(in.System)

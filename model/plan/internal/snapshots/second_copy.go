@@ -146,7 +146,6 @@ func SecondHolder(s *state.State, system, service string) string {
 // MayHoldSecondCopies reports whether a node may store second copies. Workers never get data and its key by default.
 func MayHoldSecondCopies(n state.Node) bool { return n.Server && !n.Left && !n.Removed && !n.Draining }
 
-// dataNodeOf returns the node that has a service's data, or else the node that is going to get it.
 func dataNodeOf(s *state.State, system, service string) string {
 	r, isDeployed := query.WantedInstance(s, system, service)
 	if !isDeployed { // The State from which a first plan is forecast has data owners, but no instances.

@@ -134,7 +134,6 @@ func RemedyForObstacle(s *state.State, store state.InstanceSpec, obstacle budget
 	return remedy
 }
 
-// settingInModelSyntax returns the Compose or the HCL spelling of a setting, whichever the system was deployed with.
 func settingInModelSyntax(s *state.State, system, compose, hcl string) string {
 	if in, _ := s.Intent(system, s.Systems.At(system).Intent); query.IsComposeProject(in.Source) {
 		return compose

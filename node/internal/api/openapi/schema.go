@@ -79,7 +79,6 @@ func (s *schemas) of(t reflect.Type) *openapi3.SchemaRef {
 	return s.underlyingSchema(t).NewRef()
 }
 
-// component returns a reference to the schema of a named type, which is built once.
 func (s *schemas) component(t reflect.Type, build func() *openapi3.Schema) *openapi3.SchemaRef {
 	name := t.Name()
 	if other, known := s.types[name]; !known {
@@ -149,7 +148,6 @@ func (s *schemas) elementSchema(container reflect.Type) *openapi3.SchemaRef {
 	return annotate(s.of(container.Elem()), "", canBeNil(container.Elem()) && !s.inRequest)
 }
 
-// addFields adds a struct's fields to schema, followed by the fields of its embedded structs that are not shadowed.
 func (s *schemas) addFields(schema *openapi3.Schema, t reflect.Type, required bool) {
 	var embedded []reflect.Type
 	for field := range t.Fields() {

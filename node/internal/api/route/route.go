@@ -53,7 +53,6 @@ func (rt Route) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	rt.Handler(w, r)
 }
 
-// isTruthy treats any value as true, unless it is empty or a spelling of false.
 func isTruthy(value string) bool {
 	on, err := strconv.ParseBool(value)
 	return on || err != nil && value != ""

@@ -36,7 +36,6 @@ func failureCauseOf(err error) state.FailureCause {
 	return state.CauseOther
 }
 
-// isRemoteWideFailure reports whether err affects the whole remote, rather than one snapshot or package.
 func isRemoteWideFailure(err error) bool {
 	return slices.Contains([]state.FailureCause{state.CauseLogin, state.CauseFull, state.CauseUnavailable, state.CauseMissing}, failureCauseOf(err))
 }

@@ -118,7 +118,6 @@ func (m *Manager) runWorker(ctx context.Context, s *state.State, name string) {
 	}
 }
 
-// propose commits the commands as one Raft log entry, and returns its index.
 func (m *Manager) propose(ctx context.Context, cmds ...state.Command) (uint64, error) {
 	results, err := m.cfg.Replica.ProposeLocal(ctx, cmds...)
 	if err != nil {

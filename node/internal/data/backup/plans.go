@@ -53,7 +53,6 @@ func Removal(s *state.State, name string, dropSnapshots bool, seal string) (stat
 	return cmd, nil
 }
 
-// newestBackedUpSnapshots returns the newest snapshot of each service in a remote's backups, according to State.Offsite.
 func newestBackedUpSnapshots(s *state.State, name string) (all []state.Snapshot) {
 	copies := plan.OffsiteCopies(s, name)
 	for _, component := range state.SortedKeys(copies) {
@@ -104,7 +103,6 @@ func formatAge(t time.Time) string {
 	return units.Duration(max(time.Since(t), time.Second).Round(time.Second))
 }
 
-// containsAllSnapshots reports whether a plan's list includes each of the snapshots, compared by service and content id.
 func containsAllSnapshots(named []api.RemoteSnapshot, snaps ...api.RemoteSnapshot) bool {
 	for _, snap := range snaps {
 		isSame := func(x api.RemoteSnapshot) bool {
@@ -117,7 +115,6 @@ func containsAllSnapshots(named []api.RemoteSnapshot, snaps ...api.RemoteSnapsho
 	return true
 }
 
-// exceedsAgreedPlan reports whether a change would now discard more than the plan that the user has confirmed.
 func exceedsAgreedPlan(now, agreed api.RemotePlan) bool {
 	isNew := func(id string) bool { return !slices.Contains(agreed.Backups, id) }
 	moreBackups := agreed.Unread == "" && (now.Unread != "" || slices.ContainsFunc(now.Backups, isNew))

@@ -16,7 +16,6 @@ import (
 	"github.com/isonomia-mesh/isonomia/node/api"
 )
 
-// pruneSet lists the backups and snapshots that one prune deletes.
 type pruneSet struct {
 	retentionResult
 	foundDamage bool

@@ -140,7 +140,6 @@ func (s *cachingStore) DeleteBulk(ctx context.Context, names []string) map[strin
 	return gone
 }
 
-// recordChange updates the cache after a put or a deletion, and returns that operation's error.
 func (s *cachingStore) recordChange(name string, now *remote.Object, err error) error {
 	if err != nil { // the change may have taken effect despite the error
 		s.invalidate()
@@ -164,7 +163,6 @@ func (s *cachingStore) updateCachedObject(name string, now *remote.Object) {
 	}
 }
 
-// invalidate discards the cached listing, and the result of any listing in progress.
 func (s *cachingStore) invalidate() {
 	s.mu.Lock()
 	defer s.mu.Unlock()

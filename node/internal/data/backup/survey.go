@@ -14,7 +14,6 @@ import (
 	"github.com/isonomia-mesh/isonomia/node/api"
 )
 
-// changeImpact describes which backups and snapshots are lost by changing a remote's URL, writer or retention.
 type changeImpact struct {
 	api.RemotePlan
 	released []state.Snapshot             // snapshots that the remote will no longer hold
@@ -84,7 +83,6 @@ func (c *remoteChange) assessImpact(ctx context.Context, s *state.State) (change
 	return found, err
 }
 
-// impactOfMissingSnapshots returns what is lost if a remote has only the snapshots in present, a map by snapshot key.
 func impactOfMissingSnapshots(s *state.State, name string, present map[string]repository.Presence) changeImpact {
 	isWhole := func(snap state.Snapshot) bool { return present[snap.Key()] == repository.Whole }
 	last := toAPISnapshots(slices.DeleteFunc(s.OnlyOnRemote(name), isWhole))

@@ -44,7 +44,6 @@ func (a *drillRun) recordDrillStart(ctx context.Context) error {
 	return a.updateDrillRecord(ctx, a.subject.CustodyKey(), func(record *state.Drills) { record.Begun = a.begun })
 }
 
-// run performs the restore drill, and stores the result in a.outcome.
 func (a *drillRun) run(ctx context.Context) {
 	err := a.openRemote(ctx)
 	if err == nil {

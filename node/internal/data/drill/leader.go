@@ -50,7 +50,6 @@ type Service struct {
 	recording   sync.Mutex // held from reading a drill record until the updated record is applied
 }
 
-// request describes a restore drill that is waiting to run.
 type request struct {
 	subject state.InstanceSpec
 	begun   state.BegunDrill
@@ -260,7 +259,6 @@ func (d *Service) propose(ctx context.Context, c state.Command) error {
 	return cmp.Or(res[0].Err(), err)
 }
 
-// contextWhileNodeUp returns a context that is cancelled when the node is marked down or leaves the cluster.
 func (d *Service) contextWhileNodeUp(ctx context.Context, node string) (context.Context, context.CancelFunc) {
 	ctx, cancel := context.WithCancelCause(ctx)
 	go func() {

@@ -22,7 +22,6 @@ const packageCopies = 2
 // surveyTimeout limits the wait for an unresponsive node to report its free resources.
 const surveyTimeout = 30 * time.Second
 
-// nodePlan names a node, and the services that a drill should try to run on it.
 type nodePlan struct {
 	node     string // node id
 	scope    plan.DrillScope
@@ -31,7 +30,6 @@ type nodePlan struct {
 
 func hasNoExtraServices(scope plan.DrillScope) bool { return len(scope.Members()) == len(scope.Own()) }
 
-// candidateNodes returns the ids of the nodes on which to try the drill, best first.
 func (a *drillRun) candidateNodes() ([]string, error) {
 	s := a.cfg.Replica.State()
 	if nodes := plan.DrillNodes(s, a.backupState, a.scope.Own(), a.subject.Node); a.node == "" && len(nodes) > 0 {

@@ -80,7 +80,6 @@ func areInOneSnapshotGroup(snaps []state.Snapshot) bool {
 	})
 }
 
-// databasesNewerThan returns the databases that first started on a server after the end of the server's WAL snapshot.
 func (a *drillRun) databasesNewerThan(snap state.Snapshot) (databases []string) {
 	for service, m := range a.members {
 		if !snap.IsChain() || m.Spec.Carrier != snap.CustodyKey() {

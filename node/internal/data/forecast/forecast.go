@@ -52,7 +52,6 @@ type Forecaster struct {
 	measurements map[string]pastMeasurements // by the custody key of the service's data
 }
 
-// pastMeasurements holds what earlier snapshots of a service's data have shown about their cost.
 type pastMeasurements struct {
 	walkPerEntry time.Duration // measured after the last warm copy; 0 if there was none
 	// hopeless means that even after the last warm copy, the service would have had to be paused for too long.

@@ -12,7 +12,6 @@ import (
 	"github.com/isonomia-mesh/isonomia/node/api"
 )
 
-// snapshotCatalog lists the snapshots that a backup, or the cluster itself, offers for copying.
 type snapshotCatalog struct {
 	state *state.State
 	snaps []state.Snapshot

@@ -128,7 +128,6 @@ func (o *Offline) ExportPart(ctx context.Context, of api.BackedUpSnapshot, path,
 	return volumes.Export(snap, w, func(w io.Writer) error { return store.ExportTar(ctx, root, w) })
 }
 
-// countingWriter reports how much of a snapshot has been written as an archive.
 type countingWriter struct {
 	io.Writer
 	done, total int64

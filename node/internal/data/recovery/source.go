@@ -21,7 +21,6 @@ import (
 	"github.com/isonomia-mesh/isonomia/snapshotstore"
 )
 
-// openedBackup is one backup that is open for reading, together with the list of all backups on its remote.
 type openedBackup struct {
 	reader   *backup.Reader
 	all      []repository.BackupRef // newest first
@@ -111,7 +110,6 @@ func (s *openedBackup) close() { _ = s.reader.Close() }
 
 func formatTimestamp(t time.Time) string { return t.UTC().Format(time.RFC3339) }
 
-// selectBackups returns the backups that match a selector (see api.BackupSource.Backup), or an error if none does.
 func selectBackups(all []repository.BackupRef, selector string) ([]repository.BackupRef, error) {
 	if len(all) == 0 {
 		return nil, &api.Error{Code: api.CodeNotFound, Message: repository.ErrEmpty.Error()}

@@ -75,7 +75,6 @@ func describeService(s *state.State, of plan.RecoveredService) api.RecoveredServ
 	return out
 }
 
-// warnAboutLostUndeployedData returns a warning for each undeployed service whose data the old cluster kept, but the backup lacks.
 func (t *siteRecovery) warnAboutLostUndeployedData(system string, deployed []plan.RecoveredService) (warnings []string) {
 	for component := range t.src.state.Custody.Prefix(system + "/") {
 		_, name, _ := state.SplitCustodyKey(component)
@@ -194,7 +193,6 @@ func (t *siteRecovery) createSystem(ctx context.Context, sys *api.RecoveredSyste
 	return err
 }
 
-// setSecrets restores a system's secrets, and returns a State that contains them.
 func (t *siteRecovery) setSecrets(ctx context.Context, system string) (*state.State, error) {
 	for values, _ := t.secretsToRestore(t.cfg.Replica.State(), system); ; values = values[1:] {
 		s, err := t.cfg.Replica.Read(ctx)

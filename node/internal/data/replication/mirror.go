@@ -213,7 +213,6 @@ func (x *mirror) readPairRecord() (pairRecord, error) {
 	return *x.cachedRecord.Load(), nil
 }
 
-// updatePairRecord changes the pair record, and returns once the change is durable on disk.
 func (x *mirror) updatePairRecord(change func(*pairRecord)) error {
 	x.pairRecordMu.Lock()
 	defer x.pairRecordMu.Unlock()
@@ -242,7 +241,6 @@ func (x *mirror) recordRuleAndLineage(n *pairRecord, s *state.State) {
 	}
 }
 
-// pairName returns a name for the mirror that is the same on both of its nodes.
 func (x *mirror) pairName() string { return hashedResourceName("", x.system) }
 
 func (x *mirror) ensureRelay(ctx context.Context) error {

@@ -196,7 +196,6 @@ func (x *mirror) reportProblem(ctx context.Context, err error) {
 	x.reportReplica(ctx, 0, cmp.Or(x.problem, x.errorStreak.problem))
 }
 
-// awaitSync waits until this node is the mirror's primary, or could become it by a switchover.
 func (x *mirror) awaitSync(ctx context.Context) error {
 	for ; ctx.Err() == nil; wait.For(ctx, guardPollInterval) {
 		s := x.cfg.Cluster.State()

@@ -205,7 +205,6 @@ func (m *Manager) Distrust(ctx context.Context, component string) error {
 	return nil
 }
 
-// localServer returns a handle for a replicated database server, configured to run on this node.
 func (m *Manager) localServer(ctx context.Context, s *state.State, component string) (engine.Server, error) {
 	server, _ := reconcile.ReplicatedServer(s, component)
 	if server.Key == "" {

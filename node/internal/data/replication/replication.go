@@ -117,7 +117,6 @@ func (m *Manager) localMember(component string) engine.Member {
 	return m.moduleFor(component).Member(m.cfg.StateDir(component))
 }
 
-// runningStandbys returns the custody keys of the servers that have a standby running on this node.
 func (m *Manager) runningStandbys(ctx context.Context) (all []string) {
 	for _, module := range m.cfg.Modules {
 		components, _ := module.Standbys(ctx) // an unresponsive keeper (process supervisor) is replaced, which ends its standbys
@@ -126,7 +125,6 @@ func (m *Manager) runningStandbys(ctx context.Context) (all []string) {
 	return all
 }
 
-// controlLoop holds the fields that the primary, replica and mirror loops share.
 type controlLoop struct {
 	*Manager
 	component string

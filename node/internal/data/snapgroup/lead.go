@@ -41,7 +41,6 @@ func timeoutAt(step rpc.CutStep) time.Duration {
 // meetFunc waits at the snapshot group's barrier on behalf of one node; see barrier.meet.
 type meetFunc func(ctx context.Context, step rpc.CutStep, apart []string) (state.Cut, error)
 
-// storeResult is the snapshot of one volume or database in a snapshot group, or the reason why it has none.
 type storeResult struct {
 	Taken
 	err error

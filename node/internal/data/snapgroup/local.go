@@ -25,7 +25,6 @@ import (
 // This file is one node's part in a snapshot group. The node copies its stores (volumes and databases) while they are in use, pauses all their
 // writers once to capture the remaining changes, and saves those afterwards. A store that fails does not affect the others.
 
-// captureMethod is how a volume or database gets a consistent snapshot in a snapshot group.
 type captureMethod int
 
 const (
@@ -45,7 +44,6 @@ const archiveTimeout = 10 * time.Second
 // warmCopyMaxAge is the age after which a warm copy is renewed, to keep the pause short.
 const warmCopyMaxAge = 10 * time.Second
 
-// groupStore tracks one volume or database during a snapshot group.
 type groupStore struct {
 	storeResult
 	part       plan.CutPart

@@ -138,7 +138,6 @@ func (sc *schedule) markRunning(q rpc.CutRequest) (done func()) {
 	}
 }
 
-// detachFromRequest returns a context that ends when Run ends, instead of with the request.
 func (m *Manager) detachFromRequest(request context.Context) (context.Context, context.CancelFunc) {
 	ctx, cancel := context.WithCancel(context.WithoutCancel(request))
 	go func() {

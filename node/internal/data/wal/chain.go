@@ -13,7 +13,6 @@ import (
 	"github.com/isonomia-mesh/isonomia/node/api"
 )
 
-// archiveRun holds the state of one archiving run, which adds WAL to a server's chain or takes a new base backup.
 type archiveRun struct {
 	*Manager
 	state     *state.State

@@ -63,7 +63,6 @@ type Manager struct {
 // New returns a Manager. Automatic archiving starts only with Run.
 func New(cfg Config) *Manager { return &Manager{cfg: cfg} }
 
-// archiver tracks the progress and failures of archiving one database server's WAL.
 type archiver struct {
 	busy             chan struct{} // capacity 1: held while a snapshot is taken and recorded; guards the fields below
 	cut              engine.Cut    // the WAL position up to which a snapshot was last recorded
@@ -73,7 +72,6 @@ type archiver struct {
 	base             archiveFailure
 }
 
-// archiveFailure tracks consecutive archiving failures, and when to retry.
 type archiveFailure struct {
 	why          atomic.Pointer[string] // set from the second failure on, because a server restart can cause a single failure
 	since, retry time.Time
@@ -129,7 +127,6 @@ func (m *Manager) Run(ctx context.Context) {
 	}
 }
 
-// archiveIfDue prunes one server's WAL spool directory, and archives its WAL or takes a base backup if either is due.
 func (m *Manager) archiveIfDue(ctx context.Context, ar *archiver, component string) {
 	system, service, container := state.SplitCustodyKey(component)
 	module, archives := m.cfg.Modules[container]
@@ -172,7 +169,6 @@ func (m *Manager) archiveIfDue(ctx context.Context, ar *archiver, component stri
 	}
 }
 
-// lastReplicaSyncIndex returns the Raft log index at which a replica of the server last came into sync.
 func lastReplicaSyncIndex(s *state.State, component string) (index uint64) {
 	for _, replica := range s.Replication.At(component).Replicas {
 		if replica.Status == state.Sync {

@@ -13,7 +13,6 @@ import (
 
 // This file emits an event when a problem begins or ends. health.OpenProblems makes the decisions.
 
-// loadOpenProblems reads from this node's event log which problems were still open when the previous agent stopped.
 func (a *Alerter) loadOpenProblems() {
 	a.openUpdatedAt = time.Now()
 	a.open = health.OpenProblems{}

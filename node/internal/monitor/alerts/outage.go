@@ -79,7 +79,6 @@ func noQuorumAlert(s *state.State, seen health.Observations, cause error) checkR
 	return newCheckResult(s, problems)
 }
 
-// askOtherServers asks the other raft servers about the outage, and returns the answers of those that respond.
 func (a *Alerter) askOtherServers(ctx context.Context, s *state.State, seen health.Observations) []peer.Answer[Outage] {
 	ctx, cancel := context.WithTimeout(ctx, maxObserveTimeout)
 	defer cancel()

@@ -20,7 +20,6 @@ func usageError(hint, format string, args ...any) error {
 	return &api.Error{Code: api.CodeUsage, Message: fmt.Sprintf(format, args...), Hint: hint}
 }
 
-// proposeConfiguration proposes the change of the alert settings that decide derives from the newest State.
 func (a *Alerter) proposeConfiguration(ctx context.Context, decide func(*state.State) (state.ConfigureAlerts, error)) error {
 	s, err := a.cfg.Replica.Read(ctx)
 	if err != nil {

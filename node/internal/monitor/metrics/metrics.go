@@ -86,7 +86,6 @@ func Decode(b []byte) (f Families, err error) {
 	return f, nil
 }
 
-// collector holds the series of one scrape.
 type collector struct {
 	defined []metricDefinition
 	samples []prometheus.Metric

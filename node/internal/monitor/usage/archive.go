@@ -165,7 +165,6 @@ func (a *sampleArchive) deleteOldSegments(now time.Time) error {
 	return err
 }
 
-// listHours returns the hours that have a segment file, oldest first.
 func (a *sampleArchive) listHours() (hours []time.Time, err error) {
 	files, err := os.ReadDir(a.dir)
 	if errors.Is(err, fs.ErrNotExist) {

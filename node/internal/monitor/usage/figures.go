@@ -69,7 +69,6 @@ func (f *measureValues) add(m measure, v float64) {
 	}
 }
 
-// addAll adds the values of another consumer for the same period.
 func (f *measureValues) addAll(other *measureValues) {
 	for m := range numMeasures {
 		f.add(m, other[m])
@@ -111,7 +110,6 @@ func (f measureValues) divideCounters(by float64) measureValues {
 	return f
 }
 
-// perSecond converts the counters' increases during span into rates per second.
 func (f measureValues) perSecond(span time.Duration) measureValues {
 	return f.divideCounters(max(span, time.Millisecond).Seconds())
 }

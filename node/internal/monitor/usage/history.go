@@ -73,7 +73,6 @@ func (h *recentHistory) lastMinute() usageSample {
 	return all
 }
 
-// recentStalls returns the resource stalls of each step within health.PressureSpan, newest first.
 func (h *recentHistory) recentStalls() (stalls []health.Stalls) {
 	for _, c := range slices.Backward(h.closed) {
 		if c.number > h.number-int(health.PressureSpan/Step) {

@@ -89,7 +89,6 @@ func (m *Meter) fetchProxyStats(ctx context.Context) accesslog.Stats {
 	return m.cfg.Ingress(ctx)
 }
 
-// measure takes one measurement, and returns when the next point of the history is due.
 func (m *Meter) measure(ctx context.Context, requests accesslog.Stats) time.Time {
 	ctx, cancel := context.WithTimeout(ctx, keeperTimeout)
 	defer cancel()

@@ -10,7 +10,6 @@ import (
 // saturatedCPUShare is the CPU utilisation at which a machine counts as having no idle processor.
 const saturatedCPUShare = 0.9
 
-// programWaits is how long a node's programs waited for resources between two measurements, in seconds.
 type programWaits struct {
 	throttled     float64 // total time throttled by their own CPU quotas
 	atMemoryLimit float64 // total memory stall of the programs at their own memory limit

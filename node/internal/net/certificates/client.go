@@ -75,7 +75,6 @@ func (c *acmeClient) RoundTrip(req *http.Request) (*http.Response, error) {
 	return resp, nil
 }
 
-// isCABusy reports whether the CA's last response asks the client to retry later.
 func (c *acmeClient) isCABusy() bool {
 	return c.status == http.StatusTooManyRequests || c.status == http.StatusServiceUnavailable
 }
@@ -99,7 +98,6 @@ func (c *acmeClient) classifyError(err error) *attemptError {
 	return e
 }
 
-// simplifyACMEError strips the wrapping that the acmez library adds, and words the cause for users.
 func simplifyACMEError(err error) error {
 	if p, ok := errors.AsType[acme.Problem](err); ok {
 		said := fmt.Errorf("the CA says: %s (%s)", p.Detail, strings.TrimPrefix(p.Type, acme.ProblemTypeNamespace))

@@ -19,7 +19,6 @@ import (
 
 const maxReasonBytes = 600 // bytes of a failure reason
 
-// hostJob runs one step, such as a DNS check or an ACME order, for the certificate of one host.
 type hostJob struct {
 	*Manager
 	plan.CertificateCase

@@ -47,7 +47,6 @@ func (c *cloudflareBackend) setTTL(ctx context.Context, _ string, records []libd
 	return c.sendBatch(ctx, cloudflareBatch{Patches: patches})
 }
 
-// findListed returns Cloudflare's version of the given records, including their ids, from the last lookup.
 func (c *cloudflareBackend) findListed(records []libdns.Record) (found []cloudflareRecord) {
 	for _, record := range records {
 		for _, have := range c.listed {

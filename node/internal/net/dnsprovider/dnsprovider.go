@@ -211,7 +211,6 @@ func (n *Name) redact(text string) string {
 	return text
 }
 
-// candidateZones returns the domains that could be the DNS zone of name, longest first.
 func candidateZones(name string) (zones []string) {
 	for zone := name; zone != ""; _, zone, _ = strings.Cut(zone, ".") {
 		if !strings.HasPrefix(zone, "*") {

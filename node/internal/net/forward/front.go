@@ -179,7 +179,6 @@ func acceptLoop(ctx context.Context, l net.Listener, take func(net.Conn)) {
 	}
 }
 
-// isTemporary reports whether a failed Accept may succeed later: the client aborted its connection, or file descriptors or memory ran out.
 func isTemporary(err error) bool {
 	for _, e := range []error{syscall.ECONNABORTED, syscall.EMFILE, syscall.ENFILE, syscall.ENOBUFS, syscall.ENOMEM, syscall.EINTR} {
 		if errors.Is(err, e) {

@@ -25,7 +25,6 @@ var (
 
 var _ routing.Mirrors = (*Forwarder)(nil)
 
-// syncerKey identifies a syncer: the process that flushes a system's mirrored disk on one node.
 type syncerKey struct{ system, node string }
 
 func (k syncerKey) hasMirrorMoved(t *indexedTable) bool {

@@ -36,7 +36,6 @@ type dialResult struct {
 	err      error
 }
 
-// upstreamSearch holds one client's requirements for an upstream, and which nodes have been tried.
 type upstreamSearch struct {
 	target             routing.Target
 	number             uint16 // see Request.Number

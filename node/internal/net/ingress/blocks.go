@@ -42,7 +42,6 @@ func (b *spoolBlock) readAt(p []byte, at int) (int, error) {
 	return n, err
 }
 
-// spoolBudget limits the memory and disk blocks that all spools (body buffers) use together.
 type spoolBudget struct {
 	dir          string
 	memory, disk *fairQuota

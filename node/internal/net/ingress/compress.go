@@ -62,7 +62,6 @@ func (c *compressingWriter) release() {
 	}
 }
 
-// gzipOutputWriter receives the output of gzhttp, and passes it to the client.
 type gzipOutputWriter struct{ *exchange }
 
 func (e gzipOutputWriter) WriteHeader(status int) {

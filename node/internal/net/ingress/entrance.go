@@ -19,7 +19,6 @@ func (s *Server) SetUnbound(ports []state.Obstacle) { s.unbound.Store(&ports) }
 // SetLacking tells the server which hosts have a certificate in the cluster that this node does not have yet.
 func (s *Server) SetLacking(hosts []string) { s.lacking.Store(new(routing.KeyObstacles(hosts))) }
 
-// replyHealth answers a health check for the request's host, or for all sites if the host is unknown.
 func (x *exchange) replyHealth() {
 	index, status := x.server.sites.Load(), http.StatusOK
 	sites, host := index.all, ""

@@ -4,11 +4,15 @@ import (
 	"cmp"
 	"net"
 	"net/http"
+	"net/url"
+	"slices"
 	"strconv"
 	"strings"
+	"time"
 
 	"golang.org/x/net/http/httpguts"
 
+	"github.com/isonomia-mesh/isonomia/internal/net/routing"
 	"github.com/isonomia-mesh/isonomia/model/state"
 )
 
@@ -144,4 +148,50 @@ func (x *exchange) checkAccessRules() *requestError {
 		return errTooLarge
 	}
 	return nil
+}
+
+// mayServeWithoutTLS reports whether to serve a plain HTTP request instead of redirecting it, because its host has just switched to HTTPS and HTTPS
+// does not work on this node yet.
+func (x *exchange) mayServeWithoutTLS() bool {
+	if len(x.site.Plain) == 0 {
+		return false
+	}
+	index := x.server.sites.Load()
+	_, host := index.find(x.entry.Host)
+	c := x.server.findCertificate(index, x.entry.Host)
+	if c != nil && time.Now().Before(c.Leaf.NotAfter) && !routing.LacksHTTPS(*x.server.unbound.Load()) {
+		return false
+	}
+	match, _ := x.site.match(x.entry.Path)
+	access := x.site.Plain[host]
+	return access == state.PlainAll || access == state.PlainPublic && !match.requiresLogin()
+}
+
+func (m pathMatch) requiresLogin() bool {
+	return slices.ContainsFunc(m.guards, func(r *pathRule) bool { return len(r.Users) > 0 || r.Auth != nil })
+}
+
+// redirectInternally serves a redirect's target directly, if that is an HTTPS host of the same system that has no certificate yet. A browser would
+// cache the redirect to a TLS error. The service still sees the Host header that the client sent.
+func (x *exchange) redirectInternally(location string) bool {
+	to, err := url.Parse(location)
+	if err != nil || x.redirectedInternally || to.Scheme != "https" || cmp.Or(to.Port(), "443") != "443" {
+		return false
+	}
+	index, host, path := x.server.sites.Load(), canonicalHost(to.Hostname()), cmp.Or(to.EscapedPath(), "/")
+	target, _ := index.find(host)
+	if target == nil || target.System != x.site.System {
+		return false
+	}
+	needsCertificate := target.TLS != state.TLSOff && len(target.TrustedProxies) == 0 // a trusted proxy in front has its own certificate
+	if !needsCertificate || x.server.findCertificate(index, host) != nil {
+		return false
+	}
+	if match, _ := target.match(path); match.requiresLogin() && !x.client.https {
+		return false
+	}
+	x.redirectedInternally = true
+	x.site = target
+	x.entry.Host, x.entry.Path = host, path
+	return true
 }

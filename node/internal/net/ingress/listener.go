@@ -104,7 +104,6 @@ func contextWithOrigin(ctx context.Context, c net.Conn) context.Context {
 	return context.WithValue(ctx, connOriginKey{}, from)
 }
 
-// normalizedAddrPort converts an address to the form that netip.Prefix matches: without an IPv6 zone, and with IPv4 unmapped.
 func normalizedAddrPort(a net.Addr) netip.AddrPort {
 	ip, ok := a.(interface{ AddrPort() netip.AddrPort })
 	if !ok {

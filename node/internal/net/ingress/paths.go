@@ -144,7 +144,6 @@ func unescape(text string) string {
 	return string(decoded)
 }
 
-// redirectLocation returns the target URL of a redirect rule, without the query.
 func (m pathMatch) redirectLocation() string {
 	if m.rest == "" || m.rest == "/" && m.rule.escaped == "" {
 		return m.rule.Redirect

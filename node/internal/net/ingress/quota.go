@@ -5,7 +5,6 @@ import (
 	"sync"
 )
 
-// quotaAccount identifies the site and client that are charged for a unit of a quota.
 type quotaAccount struct {
 	site   string // empty for a connection, which may carry requests for any site
 	client netip.Addr

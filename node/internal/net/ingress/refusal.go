@@ -92,7 +92,6 @@ func (x *exchange) redirect(status int, location string) {
 	x.reply(status, plainTextContentType, "")
 }
 
-// reply sends a response that the ingress generates itself.
 func (x *exchange) reply(status int, contentType, body string) {
 	x.Header().Set("Content-Type", contentType)
 	x.Header().Set("Content-Length", strconv.Itoa(len(body)))

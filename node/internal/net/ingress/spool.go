@@ -6,7 +6,6 @@ import (
 	"sync"
 )
 
-// unlimitedSpoolSize is the size of a spool that only the shared memory and disk budgets limit.
 const unlimitedSpoolSize = math.MaxInt
 
 // spool buffers a body in memory and on disk, and passes each byte on as soon as it arrives. When full, it fills at its reader's pace.

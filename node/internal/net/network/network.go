@@ -59,7 +59,6 @@ type Network struct {
 	certificates routing.Certificates // the certificates last sent to the proxy
 }
 
-// desiredConfig is everything from which the applier computes the node's network configuration.
 type desiredConfig struct {
 	version  uint64
 	state    *state.State

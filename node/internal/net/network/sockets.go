@@ -53,7 +53,6 @@ func (p Ports) withDefaults(ctx context.Context) Ports {
 	return Ports{orUsual(p.HTTP, state.HTTPPort), orUsual(p.HTTPS, state.HTTPSPort)}
 }
 
-// wantedSockets returns the listening sockets that the proxy needs for the given routes, by socket name.
 func wantedSockets(s *state.State, routes proxy.Routes, cfg Config, ports func() Ports) map[string]keeper.ProxySocket {
 	table, sockets := routes.Table, map[string]keeper.ProxySocket{}
 	if len(table.Routes) > 0 {

@@ -28,7 +28,6 @@ type segmentQueue struct {
 	bytes    int
 }
 
-// next returns the sequence number that the next pushed segment will get.
 func (q *segmentQueue) next() uint64 { return q.first + uint64(len(q.segments)) }
 
 func (q *segmentQueue) push(f frame) {

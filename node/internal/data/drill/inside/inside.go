@@ -76,7 +76,6 @@ func Register(newAgent func(Node) Agent) {
 	runner.Work(keeperWork, func(args []string) error { return keeper.ScratchMain(args[0]) })
 }
 
-// drillSite runs the services of one restore drill, all on the sandbox's single node.
 type drillSite struct {
 	Input
 	newAgent    func(Node) Agent

@@ -26,7 +26,6 @@ const (
 	nonHTTPTimeout = 10 * time.Second
 )
 
-// requestAllPages requests the first page of each running program, and returns the errors in the order of the drill's services.
 func (c *drillSite) requestAllPages(ctx context.Context) []error {
 	errs := make([]error, len(c.members))
 	var visits sync.WaitGroup

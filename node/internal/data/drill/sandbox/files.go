@@ -80,7 +80,6 @@ func makeRoot(dir string) error {
 		mount("/sys", newRootDir+"/sys", "", unix.MS_BIND|unix.MS_REC, ""), remountReadOnly(newRootDir+"/sys")) // the cgroup mounts below /sys stay writable, so that limits can be set
 }
 
-// mountTypes returns the types of file systems by mount point, from the text of /proc/self/mounts.
 func mountTypes(table string) map[string]string {
 	unescape := strings.NewReplacer(`\040`, " ", `\011`, "\t", `\012`, "\n", `\134`, `\`)
 	types := map[string]string{}
@@ -219,7 +218,6 @@ func pivotRoot() error {
 	return cmp.Or(unix.Unmount(".", unix.MNT_DETACH), unix.Chdir("/"))
 }
 
-// attachMount mounts a detached mount tree (a shared directory or this executable) at the given path.
 func attachMount(tree int, at string) error {
 	var err error
 	if at == executablePath {

@@ -7,6 +7,22 @@ import (
 	"github.com/isonomia-mesh/isonomia/model/config"
 )
 
+// descriptionsVersion is the first State version in which every member can parse the attributes description and group.
+const descriptionsVersion = 8
+
+// checkDescriptions rejects descriptions and groups while a member runs an older release, which could not compose the model if it became leader.
+func (c *composer) checkDescriptions() {
+	if c.in.Adapt || c.in.State.Version >= descriptionsVersion {
+		return
+	}
+	for _, s := range c.services {
+		if s.Described {
+			c.fail(s.Range, fmt.Sprintf("service %q has a description or a group, which not all nodes support yet", s.Name), upgradeHint)
+			return
+		}
+	}
+}
+
 // metricsVersion is the first State version in which every member can parse the attribute metrics.
 const metricsVersion = 8
 
